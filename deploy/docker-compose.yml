@@ -66,10 +66,12 @@ services:
       <<: *client
       OPENAI_API_KEY:
       OPENAI_BASE_URL:
+      OPENAI_CUSTOM_HEADERS:
       DEEPSEEK_API_KEY:
       DEEPSEEK_BASE_URL:
       ANTHROPIC_API_KEY:
       ANTHROPIC_BASE_URL:
+      ANTHROPIC_CUSTOM_HEADERS:
       HTTPS_PROXY:
       NO_PROXY:
     security_opt: ["no-new-privileges:true"]

@@ -19,6 +19,7 @@ mod failures;
 mod finding;
 mod first_run;
 mod flags;
+mod gateways;
 mod host;
 mod identity;
 mod judging;

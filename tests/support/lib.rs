@@ -137,7 +137,9 @@ impl TestDir {
         command.env("XDG_STATE_HOME", self.path().join("state"));
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
-            let is_of_a_model = text.ends_with("_API_KEY") || text.ends_with("_BASE_URL");
+            let is_of_a_model = ["_API_KEY", "_BASE_URL", "_CUSTOM_HEADERS"]
+                .iter()
+                .any(|ending| text.ends_with(ending));
             let is_of_the_hub = text.starts_with("HF_") || text.starts_with("HUGGINGFACE_");
             if text.starts_with("ROUNDHOUSE_") || is_of_a_model || is_of_the_hub {
                 command.env_remove(name);

@@ -26,6 +26,7 @@ use crate::llm::relayed::RelayedChat;
 pub mod answers;
 pub mod checkpoint;
 pub mod endpoint;
+pub mod headers;
 pub mod key;
 pub mod models;
 pub mod progress;

@@ -23,7 +23,7 @@ use roundhouse_proto::{
     Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, GenerateWork, JobId, LeaseId, Payload,
     ProblemParts, PromptSet, Recording, ReferenceMaterial, SessionEvent, TestSet, Work,
 };
-use roundhouse_runtime::endpoint::key_variable;
+use roundhouse_runtime::endpoint::{gateway_clause, key_variable};
 use roundhouse_runtime::log::Message;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -462,7 +462,7 @@ impl JobResources {
         ));
         // A run that has started this worker prints its own hint.
         if !model.has_key() && self.console == StderrSharing::Own {
-            warning = warning.hint(missing_key_hint(name));
+            warning = warning.hint(missing_key_hint(name) + &gateway_clause(name));
         }
         print_message(warning);
     }

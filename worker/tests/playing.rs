@@ -17,6 +17,7 @@ use roundhouse_worker::generate::prompts::PromptTemplates;
 use roundhouse_worker::generate::{GenerationSession, RoundTests, SessionPort, SessionTask, run_session};
 use roundhouse_worker::llm::SessionInterruption;
 use roundhouse_worker::llm::endpoint::Endpoint;
+use roundhouse_worker::llm::headers::CustomHeaders;
 use roundhouse_worker::llm::models::ModelClients;
 use roundhouse_worker::llm::remote::{CallOptions, DeliveryMode};
 use roundhouse_worker::llm::retry::RetryLimits;
@@ -110,6 +111,7 @@ async fn run_sessions(server: &ModelServer) -> (Vec<StopReason>, Usage, u32) {
         name: "test".parse().unwrap(),
         url: server.url().parse().unwrap(),
         key: None,
+        headers: CustomHeaders::default(),
         api: roundhouse_proto::ApiFormat::Chat,
     };
     let retries = RetryLimits {

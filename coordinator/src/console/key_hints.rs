@@ -6,11 +6,15 @@
 use std::collections::BTreeSet;
 
 use roundhouse_proto::names::alternatives;
-use roundhouse_runtime::endpoint::{BASE_URL_ENDPOINT, KeySource, ModelServer, key_variable};
+use roundhouse_runtime::endpoint::{BASE_URL_ENDPOINT, KeySource, ModelServer, gateway_clause, key_variable};
 
 /// Returns the hint for a server that refuses the check before a new run. `variables` are those that the run would read
 /// for that server.
 pub fn for_new_run(server: &ModelServer, variables: &[&str]) -> String {
+    key_for_new_run(server, variables) + &headers_clause(server)
+}
+
+fn key_for_new_run(server: &ModelServer, variables: &[&str]) -> String {
     if let Some(key) = &server.key {
         return replace_key(server, key);
     }
@@ -31,7 +35,7 @@ pub fn for_new_run(server: &ModelServer, variables: &[&str]) -> String {
 /// Returns the hint for a server that refuses the check before a run is resumed.
 pub fn for_resumed_run(server: &ModelServer) -> String {
     match &server.key {
-        Some(key) => replace_key(server, key),
+        Some(key) => replace_key(server, key) + &headers_clause(server),
         None => add_key_to_stored_run(server, &key_file_flag(server)),
     }
 }
@@ -52,7 +56,17 @@ pub fn for_paused_run(servers: &[ModelServer], resume: &str) -> String {
             format!(" of `{}` in {}", server.name.endpoint(), sources.join(" or "))
         }
     };
-    format!("fix the key{place}, then resume the run with `{resume}`; the answers so far are kept")
+    let headers = servers.first().map(headers_clause).unwrap_or_default();
+    format!("fix the key{place}, then resume the run with `{resume}`; the answers so far are kept{headers}")
+}
+
+/// Says where a server's headers came from, or else where a gateway's would go. A vendor's own server is no gateway.
+fn headers_clause(server: &ModelServer) -> String {
+    match &server.headers {
+        Some(variable) => format!("; the headers came from `{variable}`"),
+        None if server.url.is_at(server.name.endpoint().as_str()) => String::new(),
+        None => gateway_clause(server.name.as_str()),
+    }
 }
 
 fn replace_key(server: &ModelServer, key: &KeySource) -> String {
@@ -67,7 +81,10 @@ fn add_key_to_stored_run(server: &ModelServer, words: &str) -> String {
     let hint = format!("no key was sent; add one with `{words}`");
 
     match key_variable(server.name.as_str()) {
-        Some(variable) => format!("{hint}; only a new run would read `{variable}`"),
+        Some(variable) => format!(
+            "{hint}; only a new run would read `{variable}`{}",
+            headers_clause(server)
+        ),
         None => hint,
     }
 }

@@ -406,6 +406,7 @@ mod tests {
             name: endpoint.parse().expect("a name"),
             url: "http://h/v1".parse().expect("a URL"),
             key: Some(KeySource::Variable("DEEPSEEK_API_KEY".to_owned())),
+            headers: None,
             api: ApiFormat::Chat,
         }];
 

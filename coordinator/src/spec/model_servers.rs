@@ -10,7 +10,9 @@ use anyhow::Context;
 use roundhouse_proto::ApiFormat;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_word;
-use roundhouse_runtime::endpoint::{BaseUrl, EndpointName, KeySource, ModelServer, NamedUrl, gather};
+use roundhouse_runtime::endpoint::{
+    BaseUrl, EndpointName, KeySource, ModelServer, NamedUrl, gather, headers_source,
+};
 use roundhouse_storage::disk::if_found;
 use roundhouse_storage::private_file;
 use serde::{Deserialize, Serialize};
@@ -21,8 +23,9 @@ use crate::spec::endpoints::conversation_api;
 
 /// The name of the file in the run's data directory.
 const FILE: &str = "model-servers.json";
-/// The latest version of the file format. Version 2 adds the API field, and is used only if the API is not `chat`.
-const VERSION: u32 = 2;
+/// The latest version of the file format. Version 2 adds the API field, and is used only if the API is not `chat`. Version 3
+/// adds the variable with headers, and is used only if a server has one.
+const VERSION: u32 = 3;
 
 /// The model servers of a run. Empty for an offline model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,10 +78,13 @@ impl ModelServers {
         }
 
         let is_chat = self.0.iter().all(|server| server.api == ApiFormat::Chat);
-        let stored = ServersFile {
-            version: if is_chat { 1 } else { VERSION },
-            servers,
+        let has_headers = self.0.iter().any(|server| server.headers.is_some());
+        let version = match (has_headers, is_chat) {
+            (false, true) => 1,
+            (false, false) => 2,
+            (true, _) => VERSION,
         };
+        let stored = ServersFile { version, servers };
 
         let text = serde_json::to_string_pretty(&stored).context("encode the model's servers")?;
         let path = data_dir.join(FILE);
@@ -120,7 +126,8 @@ impl ModelServers {
     /// Returns the servers for a resumed run that uses `endpoint`. Addresses given in flags override the stored ones.
     ///
     /// Each server keeps its stored key source unless a flag specifies a key file, and keeps its stored API unless
-    /// `api` is given. A run that started without a key continues without one.
+    /// `api` is given. A run that started without a key continues without one. A run that had headers keeps them,
+    /// unless it gets both another address and a key file. Any other run gets headers only if it has a key.
     ///
     /// # Errors
     /// Fails if the flags specify a different endpoint, or if no address is stored and no flag supplies one.
@@ -161,8 +168,9 @@ impl ModelServers {
         }
 
         // If no key source is stored, look up keys the same way as for a new run.
-        let variable = |name: &str| if stored.is_none() { variable(name) } else { None };
-        let servers = gather(&addresses, &options.api_key_file, &[], variable).map_err(exit_code::usage)?;
+        let unless_stored = |name: &str| if stored.is_none() { variable(name) } else { None };
+        let servers =
+            gather(&addresses, &options.api_key_file, &[], unless_stored).map_err(exit_code::usage)?;
 
         let api = conversation_api(api).map(|flag| flag.value);
         let servers = servers.into_iter().take(addresses.len()).map(|server| {
@@ -170,8 +178,19 @@ impl ModelServers {
                 .iter()
                 .find(|known| known.name == server.name)
                 .or(known.first());
+
+            let is_same_server = |previous: &&ModelServer| server.key.is_none() || previous.url == server.url;
+            let kept_headers = previous
+                .filter(is_same_server)
+                .and_then(|previous| previous.headers.clone());
+            let key = server.key.or_else(|| previous?.key.clone());
+            let new_headers = key
+                .as_ref()
+                .and_then(|key| headers_source(&server.name, Some(key), &variable));
+
             ModelServer {
-                key: server.key.or_else(|| previous?.key.clone()),
+                key,
+                headers: server.headers.or(kept_headers).or(new_headers),
                 api: api.or(previous.map(|previous| previous.api)).unwrap_or_default(),
                 ..server
             }
@@ -218,6 +237,7 @@ mod tests {
             name: name.parse().unwrap(),
             url: url.parse().unwrap(),
             key,
+            headers: None,
             api: ApiFormat::Chat,
         }
     }
@@ -308,10 +328,10 @@ mod tests {
         let servers = ModelServers(vec![server("far", "http://h/v1", variable("K"))]);
         servers.store(dir.path()).unwrap();
         assert_eq!(ModelServers::read(dir.path()).unwrap(), Some(servers));
-        std::fs::write(dir.path().join(FILE), r#"{"version": 3, "hosts": []}"#).unwrap();
+        std::fs::write(dir.path().join(FILE), r#"{"version": 4, "hosts": []}"#).unwrap();
         let error = ModelServers::read(dir.path()).unwrap_err().to_string();
         assert!(
-            error.contains("has format version 3, but this release supports versions up to 2"),
+            error.contains("has format version 4, but this release supports versions up to 3"),
             "{error}"
         );
     }

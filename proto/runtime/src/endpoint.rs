@@ -18,7 +18,9 @@ use url::Url;
 
 use crate::address::is_this_host;
 
-pub use gather::{GatherError, gather, key_variable, usable_key_variables};
+pub use gather::{
+    GatherError, gateway_clause, gather, headers_source, key_variable, unsent_headers, usable_key_variables,
+};
 pub use timeouts::{TokenTimeoutFlags, TokenTimeouts};
 
 /// The name of the endpoint that `--base-url` configures.
@@ -28,6 +30,9 @@ pub const BASE_URL_ENDPOINT: &str = "openai";
 pub const DEEPSEEK_ENDPOINT: &str = "deepseek";
 /// The name of the endpoint for Anthropic's official API.
 pub const ANTHROPIC_ENDPOINT: &str = "anthropic";
+
+/// How the name of a variable with request headers ends.
+pub const HEADERS_VARIABLE_ENDING: &str = "_CUSTOM_HEADERS";
 
 /// The request paths that users often mistakenly include in the base URL.
 const CALL_PATHS: [&str; 4] = ["/chat/completions", "/completions", "/responses", "/messages"];
@@ -44,6 +49,8 @@ pub struct Vendor {
     pub name: &'static str,
     /// The environment variable that holds the API key.
     pub key_variable: &'static str,
+    /// The environment variable from which the provider's own client takes further request headers, if it has one.
+    pub headers_variable: Option<&'static str>,
     /// The environment variable that overrides `url`.
     pub url_variable: &'static str,
     /// The provider's official URL.
@@ -65,6 +72,7 @@ pub const VENDORS: [Vendor; 3] = [
     Vendor {
         name: BASE_URL_ENDPOINT,
         key_variable: "OPENAI_API_KEY",
+        headers_variable: Some("OPENAI_CUSTOM_HEADERS"),
         url_variable: "OPENAI_BASE_URL",
         url: "https://api.openai.com/v1",
         may_lack_key: true,
@@ -75,6 +83,7 @@ pub const VENDORS: [Vendor; 3] = [
     Vendor {
         name: DEEPSEEK_ENDPOINT,
         key_variable: "DEEPSEEK_API_KEY",
+        headers_variable: None,
         url_variable: "DEEPSEEK_BASE_URL",
         url: "https://api.deepseek.com/v1",
         may_lack_key: false,
@@ -85,6 +94,7 @@ pub const VENDORS: [Vendor; 3] = [
     Vendor {
         name: ANTHROPIC_ENDPOINT,
         key_variable: "ANTHROPIC_API_KEY",
+        headers_variable: Some("ANTHROPIC_CUSTOM_HEADERS"),
         url_variable: "ANTHROPIC_BASE_URL",
         url: "https://api.anthropic.com/v1",
         may_lack_key: false,
@@ -395,6 +405,9 @@ pub struct ModelServer {
     pub url: BaseUrl,
     /// The source of the API key, or `None` if no key is sent.
     pub key: Option<KeySource>,
+    /// The environment variable with further request headers, or `None` if none are sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub headers: Option<String>,
     /// The API used for conversations.
     #[serde(default, skip_serializing_if = "is_default")]
     pub api: ApiFormat,

@@ -226,6 +226,7 @@ mod tests {
             ("TOKENIZERS_PARALLELISM", "false"),
             ("no_proxy", "internal"),
             ("OPENAI_API_KEY", "secret"),
+            ("OPENAI_CUSTOM_HEADERS", "X-Gateway: secret"),
             ("ANTHROPIC_AUTH_TOKEN", "secret"),
             ("AWS_SECRET_ACCESS_KEY", "secret"),
             ("deepseek_api_key", "secret"),

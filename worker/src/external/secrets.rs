@@ -3,11 +3,12 @@
 use std::ffi::OsStr;
 use std::ops::Range;
 
-use roundhouse_runtime::endpoint::KeySource;
+use roundhouse_runtime::endpoint::{HEADERS_VARIABLE_ENDING, KeySource};
 use roundhouse_text::secrets::{
     BARE_KEY_CHARS_MIN, MASK, SECRET_WORDS, find_keys, has_vendor_key, is_secret_name, mask,
 };
 
+use crate::llm::headers::CustomHeaders;
 use crate::llm::key::{ApiKey, KeyFile};
 
 /// A shorter value, such as `EMPTY`, would be found in harmless files.
@@ -54,7 +55,7 @@ pub(super) struct LogMask {
 impl LogMask {
     /// Collects the values of the variables whose names suggest a secret, and the worker's `keys`.
     pub(super) fn new(keys: impl Iterator<Item = String>) -> Self {
-        let mut values = values_of(has_secret_word);
+        let mut values = values_of(may_hold_secret);
         values.extend(keys);
         Self { values }
     }
@@ -136,24 +137,38 @@ fn is_secret_setting(before: &str, after: &str) -> bool {
 /// Whether a variable may hold a secret, or lead a client to a model server or to the coordinator.
 pub(super) fn is_withheld(name: &OsStr) -> bool {
     let capitals = name.to_string_lossy().to_ascii_uppercase();
-    has_secret_word(name)
+    may_hold_secret(name)
         || capitals.ends_with("_BASE_URL")
         || capitals.ends_with("_API_BASE")
         || roundhouse_runtime::access::VARIABLES.contains(&capitals.as_str())
 }
 
-fn has_secret_word(variable: &OsStr) -> bool {
+fn may_hold_secret(variable: &OsStr) -> bool {
     let capitals = variable.to_string_lossy().to_ascii_uppercase();
-    capitals.split('_').any(|word| SECRET_WORDS.contains(&word))
+    capitals.split('_').any(|word| SECRET_WORDS.contains(&word)) || holds_headers(variable)
 }
 
-/// Returns the values of the variables whose names match, unless they are short.
+fn holds_headers(variable: &OsStr) -> bool {
+    let capitals = variable.to_string_lossy().to_ascii_uppercase();
+    capitals.ends_with(HEADERS_VARIABLE_ENDING)
+}
+
+/// Returns the values of the variables whose names match, and those of the headers in them, unless they are short.
 fn values_of(matches: fn(&OsStr) -> bool) -> Vec<String> {
-    std::env::vars_os()
-        .filter(|(name, _)| matches(name))
-        .map(|(_, value)| value.to_string_lossy().trim().to_owned())
-        .filter(|value| value.chars().count() >= SECRET_CHARS_MIN)
-        .collect()
+    let mut values = Vec::new();
+
+    for (name, value) in std::env::vars_os().filter(|(name, _)| matches(name)) {
+        let value = value.to_string_lossy();
+        match CustomHeaders::parse(&value) {
+            Ok(headers) if holds_headers(&name) => {
+                values.extend(headers.values().into_iter().map(str::to_owned));
+            }
+            Ok(_) | Err(_) => values.push(value.trim().to_owned()),
+        }
+    }
+
+    values.retain(|value| value.chars().count() >= SECRET_CHARS_MIN);
+    values
 }
 
 fn read_key(source: &KeySource) -> Option<ApiKey> {

@@ -1,8 +1,9 @@
 //! A worker's model endpoints and their API keys.
 //!
 //! [`roundhouse_runtime::endpoint`] parses the flags and the environment, and this module reads the keys. An endpoint's
-//! address and key are never sent anywhere but to that endpoint.
+//! address, key and headers are never sent anywhere but to that endpoint.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -12,12 +13,18 @@ use roundhouse_proto::ApiFormat;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
 use roundhouse_runtime::endpoint::{
     BaseUrl, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl, TokenTimeoutFlags,
+    unsent_headers,
 };
+use roundhouse_text::secrets::{MASK, mask};
 
 use crate::llm::CallKind;
-use crate::llm::key::{ApiKey, KeyFile, KeyFileError, KeyFormat};
+use crate::llm::headers::{CustomHeaders, HeaderLineError};
+use crate::llm::key::{ApiKey, KeyFile, KeyFileError, KeyFormat, SECRET_BYTES_MIN};
 
 pub use roundhouse_runtime::endpoint::EndpointName;
+
+/// The header in which Azure's versioned API expects the key.
+const AZURE_KEY_HEADER: &str = "api-key";
 
 /// A model server and its API key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +35,8 @@ pub struct Endpoint {
     pub url: BaseUrl,
     /// The API key, or `None` if the server does not require one.
     pub key: Option<ApiKey>,
+    /// The user's own request headers.
+    pub headers: CustomHeaders,
     /// The API used for conversations.
     pub api: ApiFormat,
 }
@@ -41,22 +50,62 @@ impl Endpoint {
         }
     }
 
-    /// Replaces the key with `***` in a server's message, because some servers echo the key.
-    pub(super) fn without_key(&self, text: &str) -> String {
-        match &self.key {
-            Some(key) => key.redact(text),
-            None => text.to_owned(),
-        }
+    /// Whether requests carry a key, which may be in one of the user's headers.
+    pub(super) fn has_key(&self) -> bool {
+        self.key.is_some() || !self.headers.secrets().is_empty()
     }
 
-    /// Adds the key to a request. Azure's versioned API expects the key in a different header.
+    /// Returns the key and the secrets in the headers, longest first. Placeholders are left out.
+    pub(super) fn secrets(&self) -> Vec<&str> {
+        let key = self.key.as_ref().filter(|key| !key.is_placeholder());
+
+        let mut secrets = self.headers.secrets();
+        secrets.extend(key.map(ApiKey::as_str));
+        secrets.sort_by_key(|secret| Reverse(secret.len()));
+        secrets
+    }
+
+    /// Masks the key and the value of each header in a server's message, because some servers echo them. A short value is
+    /// masked only as a whole word, so that `X-Debug: 1` leaves the numbers readable.
+    pub(super) fn without_credentials(&self, message: &str) -> String {
+        let key = self.key.as_ref().map(ApiKey::as_str);
+        let mut values = self.headers.values();
+        values.extend(key);
+        // One value may contain another.
+        values.sort_by_key(|value| Reverse(value.len()));
+
+        let mut message = message.to_owned();
+        for value in values {
+            message = if value.len() >= SECRET_BYTES_MIN || key == Some(value) {
+                message.replace(value, MASK)
+            } else {
+                without_word(&message, value)
+            };
+        }
+        message
+    }
+
+    /// Adds the key and the user's headers to a request. As in the vendors' clients, the user's headers replace any others
+    /// of the same name.
     pub(super) fn authorize(&self, request: RequestBuilder) -> RequestBuilder {
-        match &self.key {
-            Some(key) if self.url.has_api_version() => request.header("api-key", key.plain()),
+        let request = match &self.key {
+            Some(key) if self.url.has_api_version() => request.header(AZURE_KEY_HEADER, key.plain()),
             Some(key) => request.header(AUTHORIZATION, key.bearer()),
             None => request,
-        }
+        };
+        request.headers(self.headers.as_map().clone())
     }
+}
+
+fn without_word(text: &str, word: &str) -> String {
+    let places = text
+        .match_indices(word)
+        .map(|(start, _)| start..start + word.len());
+    let words = places.filter(|place| {
+        !text[..place.start].ends_with(char::is_alphanumeric)
+            && !text[place.end..].starts_with(char::is_alphanumeric)
+    });
+    mask(text, words)
 }
 
 /// The endpoint flags of `worker join`.
@@ -172,6 +221,15 @@ pub enum EndpointError {
         /// The endpoint that needs the key.
         endpoint: EndpointName,
     },
+    /// An environment variable has a line that is no header.
+    HeadersVariable {
+        /// The variable.
+        variable: String,
+        /// The problem with the line.
+        why: HeaderLineError,
+    },
+    /// The environment variable from which a stored run took its headers is not set.
+    NoHeadersVariable(String),
 }
 
 impl Diagnose for EndpointError {
@@ -188,23 +246,36 @@ impl Diagnose for EndpointError {
                 "`{variable}` is not set, but the endpoint `{endpoint}` took its key from there"
             ))
             .hint(format!("set it, or use `--api-key-file {endpoint}=FILE`")),
+            Self::HeadersVariable { variable, why } => Diagnostic::new(format!("`{variable}`: {why}"))
+                .hint("write one header on each line, as `NAME: VALUE`"),
+            Self::NoHeadersVariable(variable) => Diagnostic::new(format!(
+                "`{variable}` is not set, but the run took its headers from there"
+            ))
+            .hint("set it; to continue without headers, set it to an empty text"),
         }
     }
 }
 
-/// Reads the API keys for these servers. Returns the endpoints and any warnings for the user. `variable` looks up an
-/// environment variable.
+/// Reads the API keys and the headers for these servers. Returns the endpoints and any warnings for the user. `variable`
+/// looks up an environment variable.
 ///
 /// # Errors
-/// Fails if a key file or an environment variable does not contain a valid key.
+/// Fails if a key file or an environment variable does not contain a valid key, or if a header is invalid.
 pub fn with_keys(
     servers: &[ModelServer],
     variable: impl Fn(&str) -> Option<String>,
 ) -> Result<(Vec<Endpoint>, Vec<String>), EndpointError> {
-    let mut warnings = Vec::new();
+    let mut warnings = unsent_headers(servers, &variable);
     let mut endpoints = Vec::new();
 
-    for ModelServer { name, url, key, api } in servers {
+    for ModelServer {
+        name,
+        url,
+        key,
+        headers,
+        api,
+    } in servers
+    {
         let key = match key {
             None => None,
             Some(KeySource::Variable(variable_name)) => {
@@ -220,22 +291,64 @@ pub fn with_keys(
             }
             Some(KeySource::File(path)) => Some(read_key_file(path, &mut warnings)?),
         };
-        if key.is_some() && url.is_open_to_eavesdroppers() {
-            warnings.push(format!(
-                "the key of endpoint `{name}` is sent unencrypted, because its URL starts with \
-                 `http://`"
-            ));
-        }
+        let headers = match headers {
+            None => CustomHeaders::default(),
+            Some(variable_name) => read_headers(variable_name, &variable)?,
+        };
 
-        endpoints.push(Endpoint {
+        let endpoint = Endpoint {
             name: name.clone(),
             url: url.clone(),
             key,
+            headers,
             api: *api,
-        });
+        };
+        warn_about_key(&endpoint, &mut warnings);
+        endpoints.push(endpoint);
     }
 
     Ok((endpoints, warnings))
+}
+
+fn read_headers(
+    name: &str,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Result<CustomHeaders, EndpointError> {
+    let text = variable(name).ok_or_else(|| EndpointError::NoHeadersVariable(name.to_owned()))?;
+
+    CustomHeaders::parse(&text).map_err(|why| EndpointError::HeadersVariable {
+        variable: name.to_owned(),
+        why,
+    })
+}
+
+/// Adds a warning if others can read the endpoint's key on its way, and one if a header replaces it.
+fn warn_about_key(endpoint: &Endpoint, warnings: &mut Vec<String>) {
+    let Endpoint {
+        name,
+        url,
+        key,
+        headers,
+        ..
+    } = endpoint;
+
+    if endpoint.has_key() && url.is_open_to_eavesdroppers() {
+        warnings.push(format!(
+            "the key of endpoint `{name}` is sent unencrypted, because its URL starts with \
+             `http://`"
+        ));
+    }
+
+    let key_header = if url.has_api_version() {
+        AZURE_KEY_HEADER
+    } else {
+        "Authorization"
+    };
+    if key.as_ref().is_some_and(|key| !key.is_placeholder()) && headers.as_map().contains_key(key_header) {
+        warnings.push(format!(
+            "your header `{key_header}` replaces the one with the key of endpoint `{name}`"
+        ));
+    }
 }
 
 /// Reads a key from a file, and adds a warning if other users can read it too.
@@ -293,6 +406,7 @@ mod tests {
             name: name.parse().unwrap(),
             url: url.parse().unwrap(),
             key,
+            headers: None,
             api: ApiFormat::Chat,
         }
     }
@@ -330,6 +444,7 @@ mod tests {
                 name: "a".parse().unwrap(),
                 url: url.parse().unwrap(),
                 key: Some(ApiKey::parse("sk-1").unwrap()),
+                headers: CustomHeaders::default(),
                 api: ApiFormat::Chat,
             };
             let request = endpoint
@@ -345,6 +460,39 @@ mod tests {
             headers("http://h/openai/deployments/d?api-version=1"),
             ["api-key: sk-1"]
         );
+    }
+
+    /// Loads a server that has a key and these headers.
+    fn load_gateway(url: &str, key: &str, headers: &str) -> (Endpoint, Vec<String>) {
+        let gateway = ModelServer {
+            headers: Some("H".to_owned()),
+            ..server("a", url, Some(KeySource::Variable("K".to_owned())))
+        };
+        let (mut endpoints, warnings) = load_endpoints(&[gateway], &[("K", key), ("H", headers)]).unwrap();
+        (endpoints.remove(0), warnings)
+    }
+
+    #[test]
+    fn message_loses_all_values_but_keeps_its_numbers() {
+        let headers = "X-Debug: 1\nX-Empty:\nX-Team: evaluation\nX-Auth: Bearer sk-secret-and-more";
+        let (endpoint, _) = load_gateway("https://a", "sk-secret", headers);
+
+        assert_eq!(
+            endpoint
+                .without_credentials("debug=1 for evaluation: sk-secret and sk-secret-and-more exceed 8192"),
+            "debug=*** for ***: *** and *** exceed 8192"
+        );
+    }
+
+    #[test]
+    fn replaced_key_produces_a_warning() {
+        let warnings = |key| load_gateway("https://a", key, "authorization: Basic abc").1;
+
+        assert_eq!(
+            warnings("sk-secret"),
+            ["your header `Authorization` replaces the one with the key of endpoint `a`"]
+        );
+        assert_eq!(warnings("unused"), [""; 0]);
     }
 
     #[test]

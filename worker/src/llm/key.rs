@@ -9,6 +9,8 @@ use roundhouse_runtime::access::OpenToOthers;
 
 /// The maximum size of a key file, in bytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
+/// A shorter key or header value is no secret.
+pub(super) const SECRET_BYTES_MIN: usize = 8;
 
 /// The API key of an endpoint. It is printed as `***`.
 #[derive(Clone, PartialEq, Eq)]
@@ -107,13 +109,12 @@ impl ApiKey {
 
     /// Whether the key is too short to be a secret, like the `x` or `llama` that people pass to a local server.
     pub(super) fn is_placeholder(&self) -> bool {
-        const SECRET_BYTES_MIN: usize = 8;
         self.0.len() < SECRET_BYTES_MIN
     }
 
-    /// Replaces every occurrence of the key in `text` with `***`.
-    pub(super) fn redact(&self, text: &str) -> String {
-        text.replace(&self.0, "***")
+    /// Returns the key itself, so that it can be masked.
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
     }
 }
 
@@ -174,10 +175,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn key_is_masked_and_redacted() {
+    fn key_is_not_printed() {
         let key = ApiKey::parse(" sk-secret\n").unwrap();
         assert_eq!(format!("{key:?}"), "***");
-        assert_eq!(key.redact("bad key sk-secret!"), "bad key ***!");
         assert_eq!(format!("{:?}", key.bearer()), "Sensitive");
         assert_eq!(key.bearer().as_bytes(), b"Bearer sk-secret");
     }

@@ -79,7 +79,8 @@ impl ModelClients {
 
     /// Returns the keys of all endpoints, so that logs can be searched for them.
     pub(crate) fn keys(&self) -> impl Iterator<Item = String> {
-        self.by_endpoint.values().filter_map(|model| model.secret_key())
+        let secrets = self.by_endpoint.values().flat_map(|model| model.secrets());
+        secrets.map(str::to_owned)
     }
 
     /// Returns the string that identifies an endpoint in the answer cache. The string is based on the endpoint's
@@ -242,6 +243,7 @@ mod tests {
     use roundhouse_proto::ApiFormat;
 
     use super::*;
+    use crate::llm::headers::CustomHeaders;
     use crate::llm::remote::DeliveryMode;
 
     #[test]
@@ -251,6 +253,7 @@ mod tests {
                 name: format!("a/{n}").parse().unwrap(),
                 url: url.parse().unwrap(),
                 key: None,
+                headers: CustomHeaders::default(),
                 api,
             });
             let mut models =
@@ -280,6 +283,7 @@ mod tests {
                 name: "test".parse().unwrap(),
                 url: url.parse().unwrap(),
                 key: None,
+                headers: CustomHeaders::default(),
                 api: ApiFormat::Chat,
             })
         };

@@ -141,15 +141,14 @@ impl RemoteModel {
         }
     }
 
-    /// Returns the endpoint's key, unless it is a placeholder.
-    pub(super) fn secret_key(&self) -> Option<String> {
-        let key = self.endpoint.key.clone()?;
-        (!key.is_placeholder()).then(|| key.into_text())
+    /// Returns the endpoint's key and the secrets in its headers, without placeholders.
+    pub(super) fn secrets(&self) -> Vec<&str> {
+        self.endpoint.secrets()
     }
 
     /// Whether calls carry a key.
     pub(crate) fn has_key(&self) -> bool {
-        self.endpoint.key.is_some()
+        self.endpoint.has_key()
     }
 
     /// The endpoint's name.
@@ -261,13 +260,12 @@ impl RemoteModel {
         learn(learnt.entry(model.to_owned()).or_default());
     }
 
-    /// Removes the key from a server's message. Replaces the entire message if it quotes the prompt.
+    /// Removes the key and the headers from a server's message. Replaces the entire message if it quotes the prompt.
     fn redact(&self, call: &ModelCall, text: &str) -> String {
-        let text = self.endpoint.without_key(text);
-        if call.texts().any(|prompt| quotes(&text, prompt)) {
+        if call.texts().any(|prompt| quotes(text, prompt)) {
             "(what it said repeats the prompt)".to_owned()
         } else {
-            text
+            self.endpoint.without_credentials(text)
         }
     }
 

@@ -99,10 +99,12 @@ pub fn gather(
         if servers.iter().any(|server| server.name == *name) {
             return Err(GatherError::TwoAddresses(name.clone()));
         }
+        let key = key_source(name, &files, variable);
         servers.push(ModelServer {
             name: name.clone(),
             url: url.clone(),
-            key: key_source(name, &files, variable),
+            headers: headers_source(name, key.as_ref(), variable),
+            key,
             api: server_api(apis, name).unwrap_or_default(),
         });
     }
@@ -136,7 +138,14 @@ pub fn gather(
             why,
         })?;
         let api = server_api(apis, &name).unwrap_or(vendor.api);
-        servers.push(ModelServer { name, url, key, api });
+        let headers = headers_source(&name, key.as_ref(), variable);
+        servers.push(ModelServer {
+            name,
+            url,
+            key,
+            headers,
+            api,
+        });
     }
 
     check_all_used(&servers, apis, &files)?;
@@ -148,6 +157,64 @@ pub fn gather(
 pub fn key_variable(name: &str) -> Option<&'static str> {
     let vendor = vendor(endpoint_of(name))?;
     Some(vendor.key_variable)
+}
+
+/// Returns the variable from which the endpoint or replica `name` may take further request headers.
+fn headers_variable(name: &str) -> Option<&'static str> {
+    vendor(endpoint_of(name))?.headers_variable
+}
+
+/// Returns the clause with which a hint about a refused key ends. It is empty if the endpoint `name` takes no headers.
+pub fn gateway_clause(name: &str) -> String {
+    let clause = |variable| format!("; a gateway's headers go into `{variable}`");
+    headers_variable(name).map(clause).unwrap_or_default()
+}
+
+/// Returns the variable whose headers the server `name` gets, if it is set. Headers follow the vendor's key: if that is set
+/// but the server has another `key`, both are taken to belong to another server.
+pub fn headers_source(
+    name: &EndpointName,
+    key: Option<&KeySource>,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Option<String> {
+    let is_set = |name: &str| variable(name).is_some_and(|value| !value.trim().is_empty());
+    let headers = headers_variable(name.as_str())?;
+
+    let has_other_key = matches!(key, Some(KeySource::File(_))) && is_set(key_variable(name.as_str())?);
+    (is_set(headers) && !has_other_key).then(|| headers.to_owned())
+}
+
+/// Returns a warning for each variable with headers that is set, but that its vendor's `servers` do not get.
+pub fn unsent_headers(servers: &[ModelServer], variable: impl Fn(&str) -> Option<String>) -> Vec<String> {
+    let mut warnings = Vec::new();
+
+    for vendor in &VENDORS {
+        let is_set = |name: &&str| variable(name).is_some_and(|value| !value.trim().is_empty());
+        let Some(headers) = vendor.headers_variable.filter(is_set) else {
+            continue;
+        };
+
+        let is_own = |server: &&ModelServer| endpoint_of(server.name.as_str()) == vendor.name;
+        let own: Vec<&ModelServer> = servers.iter().filter(is_own).collect();
+        let why = match own.iter().find(|server| server.headers.is_none()) {
+            Some(ModelServer { name, key: None, .. }) => {
+                format!(" to `{name}`, since the run began without headers and without a key")
+            }
+            Some(ModelServer { name, .. }) => {
+                format!(
+                    " to `{name}`, since a key file replaces `{}` there",
+                    vendor.key_variable
+                )
+            }
+            None if own.is_empty() && !servers.is_empty() => {
+                format!(", since they are only for an endpoint named `{}`", vendor.name)
+            }
+            None => continue,
+        };
+        warnings.push(format!("the headers in `{headers}` are not sent{why}"));
+    }
+
+    warnings
 }
 
 /// Returns the vendors' variables from which a command would take a key if the user set one of them. `servers_in`

@@ -143,6 +143,7 @@ fn server_is_serialized_with_its_key_source() {
         name: "far/1".parse().unwrap(),
         url: "http://h:1/v1".parse().unwrap(),
         key: Some(KeySource::Variable("OPENAI_API_KEY".to_owned())),
+        headers: None,
         api: ApiFormat::Chat,
     };
     let text = serde_json::to_string(&server).unwrap();
@@ -175,7 +176,9 @@ fn gathered_with_apis(
         set.map(|(_, value)| (*value).to_owned())
     };
     let servers = gather(&endpoints, &key_files, &apis, variable).map_err(|error| error.to_string())?;
-    let text = |ModelServer { name, url, key, api }: ModelServer| {
+    let text = |ModelServer {
+                    name, url, key, api, ..
+                }: ModelServer| {
         let key = key.map_or_else(|| "no key".to_owned(), |key| key.to_string());
         match api {
             ApiFormat::Chat => format!("{name} {url} {key}"),

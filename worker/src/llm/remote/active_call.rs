@@ -187,12 +187,7 @@ impl<'a> ActiveCall<'a> {
         self.tries.longest_silence = self.tries.longest_silence.max(silence);
 
         // A gateway's timeout arrives as an error status, although the vendor behind it has done the work.
-        let is_billed = self
-            .model
-            .endpoint
-            .key
-            .as_ref()
-            .is_some_and(|key| !key.is_placeholder());
+        let is_billed = !self.model.secrets().is_empty();
         if let Some(fault) = fault
             && is_billed
             && fault.trouble() == ErrorClass::Passing

@@ -2,6 +2,7 @@
 
 use reqwest::header::HeaderMap;
 use roundhouse_proto::ReportedModel;
+use roundhouse_text::secrets::MASK;
 use serde_json::Value;
 
 use crate::llm::endpoint::Endpoint;
@@ -188,11 +189,14 @@ impl ExpectedModel {
             version => version,
         };
 
-        // A placeholder may be part of the model's name.
-        let key = endpoint.key.as_ref().filter(|key| !key.is_placeholder());
-        let redact = |text: &str| match key {
-            Some(key) => key.redact(text),
-            None => text.to_owned(),
+        // A placeholder, or an ordinary value of a header, may be part of the model's name.
+        let secrets = endpoint.secrets();
+        let redact = |text: &str| {
+            let mut text = text.to_owned();
+            for secret in &secrets {
+                text = text.replace(secret, MASK);
+            }
+            text
         };
 
         let mut reported = ReportedModel {

@@ -20,6 +20,7 @@ use serde_json::json;
 
 use super::*;
 use crate::llm::endpoint::EndpointName;
+use crate::llm::headers::CustomHeaders;
 use crate::llm::key::ApiKey;
 use crate::llm::models::ModelClients;
 use crate::llm::{ConversationMessage, SessionInterruption};
@@ -56,6 +57,7 @@ fn endpoint(url: &str) -> Endpoint {
         name: "test".parse::<EndpointName>().unwrap(),
         url: url.parse().unwrap(),
         key: Some(ApiKey::parse(KEY).unwrap()),
+        headers: CustomHeaders::default(),
         api: ApiFormat::Chat,
     }
 }

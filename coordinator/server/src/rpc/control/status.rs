@@ -10,7 +10,7 @@ use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
 use roundhouse_proto::{ApiFormat, Language, Role};
 use roundhouse_results::model::moment;
 use roundhouse_runtime::access::CredentialRole;
-use roundhouse_runtime::endpoint::{VENDORS, key_variable};
+use roundhouse_runtime::endpoint::{VENDORS, gateway_clause, key_variable};
 use roundhouse_storage::registry::UnreadableRun;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
@@ -163,7 +163,8 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
         match key_variable(&name) {
             Some(variable) => format!(
                 "start a worker with `{join} {flags}`, and give it a working key in `{variable}` or with \
-                 `--api-key-file FILE`"
+                 `--api-key-file FILE`{}",
+                gateway_clause(&name)
             ),
             None => format!("start a worker with `{join} --api-key-file FILE {flags}` and a working key"),
         }

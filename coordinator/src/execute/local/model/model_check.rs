@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::{ApiFormat, Completion, ReportedModel, Sampling, SessionSettings};
 use roundhouse_results::sentences::fill;
-use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, ModelServer};
+use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, ModelServer, unsent_headers};
 use roundhouse_runtime::log::Message;
 use roundhouse_worker::llm::endpoint::{EndpointError, with_keys};
 use roundhouse_worker::llm::models::{self, ModelClients};
@@ -68,6 +68,11 @@ pub(crate) async fn check(
     key_hint: impl Fn(&ModelServer) -> String,
     variable: impl Fn(&str) -> Option<String>,
 ) -> anyhow::Result<()> {
+    // The run's worker warns about the variables that it gets, but it never sees these.
+    for warning in unsent_headers(servers.as_slice(), &variable) {
+        warning!("{warning}");
+    }
+
     let endpoints = with_keys(servers.as_slice(), variable);
     let (endpoints, _) = endpoints.map_err(|error| match error {
         EndpointError::KeyFile(error) => error.into(),

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use roundhouse_judge::isolation::{EXIT_REFUSED, IsolationFlags, refusal};
 use roundhouse_proto::{ApiFormat, Language, Role};
-use roundhouse_runtime::endpoint::{KeySource, ModelServer};
+use roundhouse_runtime::endpoint::{HEADERS_VARIABLE_ENDING, KeySource, ModelServer};
 use roundhouse_worker::external::{InstalledMethod, WITHHELD_VARIABLE};
 use roundhouse_worker::llm::checkpoint::CheckpointStamp;
 use tokio::process::{Child, Command};
@@ -203,7 +203,10 @@ impl LocalWorkers {
     }
 
     fn add_endpoint_flags(&self, command: &mut Command, servers: &[ModelServer]) {
-        for ModelServer { name, url, key, api } in servers {
+        for ModelServer {
+            name, url, key, api, ..
+        } in servers
+        {
             command.arg("--endpoint").arg(format!("{name}={url}"));
             if *api != ApiFormat::Chat {
                 command.arg("--api").arg(format!("{name}={api}"));
@@ -256,7 +259,7 @@ fn set_environment(
 
     let mut withheld = Vec::new();
     for name in &variables {
-        if is_about_endpoints(name) && !holds_key(name, servers) {
+        if is_about_endpoints(name) && !holds_key(name, servers) && !holds_headers(name, servers) {
             command.env_remove(name);
             withheld.push(name.to_string_lossy());
         }
@@ -272,9 +275,15 @@ fn holds_key(name: &OsStr, servers: &[ModelServer]) -> bool {
         .any(|key| matches!(key, KeySource::Variable(variable) if name == variable.as_str()))
 }
 
-/// Whether an environment variable might hold an API key or the URL that a key belongs to.
+/// Whether one of the servers takes its headers from this environment variable.
+fn holds_headers(name: &OsStr, servers: &[ModelServer]) -> bool {
+    let mut variables = servers.iter().filter_map(|server| server.headers.as_deref());
+    variables.any(|variable| name == variable)
+}
+
+/// Whether an environment variable might hold an API key, request headers, or the URL that they belong to.
 fn is_about_endpoints(name: &OsStr) -> bool {
-    const ENDINGS: [&str; 3] = ["_API_KEY", "_TOKEN", "_BASE_URL"];
+    const ENDINGS: [&str; 4] = ["_API_KEY", "_TOKEN", "_BASE_URL", HEADERS_VARIABLE_ENDING];
     let name = name.to_string_lossy();
     ENDINGS.iter().any(|ending| name.ends_with(ending))
 }
@@ -359,7 +368,14 @@ mod tests {
             servers,
             endpoints,
         };
-        let variables = ["PATH", "OPENAI_API_KEY", "OPENAI_BASE_URL", "HF_TOKEN"].map(OsString::from);
+        let variables = [
+            "PATH",
+            "OPENAI_API_KEY",
+            "OPENAI_BASE_URL",
+            "OPENAI_CUSTOM_HEADERS",
+            "HF_TOKEN",
+        ]
+        .map(OsString::from);
         let command = workers.command(role, "coordinator".into(), variables.into_iter());
         let text = |text: &OsStr| text.to_string_lossy().into_owned();
         let args: Vec<String> = command.as_std().get_args().map(text).collect();
@@ -378,6 +394,7 @@ mod tests {
             name: name.parse().expect("a name"),
             url: "http://h/v1".parse().expect("a URL"),
             key,
+            headers: Some("OPENAI_CUSTOM_HEADERS".to_owned()),
             api: ApiFormat::Responses,
         };
         let variable = KeySource::Variable("OPENAI_API_KEY".to_owned());
@@ -412,7 +429,12 @@ mod tests {
         let (args_found, removed_found) = passed(Role::Gen, model.clone());
         assert_eq!(args_found.join(" "), args.join(" "));
         assert_eq!(removed_found, removed(&["HF_TOKEN", "OPENAI_BASE_URL"]));
-        let all = removed(&["HF_TOKEN", "OPENAI_API_KEY", "OPENAI_BASE_URL"]);
+        let all = removed(&[
+            "HF_TOKEN",
+            "OPENAI_API_KEY",
+            "OPENAI_BASE_URL",
+            "OPENAI_CUSTOM_HEADERS",
+        ]);
         assert_eq!(passed(Role::Eval, model), (Vec::new(), all.clone()));
         assert_eq!(passed(Role::Gen, Default::default()), (Vec::new(), all));
     }

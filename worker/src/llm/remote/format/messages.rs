@@ -40,13 +40,14 @@ impl WireFormat for MessagesFormat {
     }
 
     fn headers(&self, request: RequestBuilder, endpoint: &Endpoint) -> RequestBuilder {
-        let request = endpoint.authorize(request).header("anthropic-version", VERSION);
+        let request = request.header("anthropic-version", VERSION);
 
         // Older Anthropic clients send the key in this header, and some third-party servers look only there.
-        match &endpoint.key {
+        let request = match &endpoint.key {
             Some(key) if !endpoint.url.is_at(ANTHROPIC_ENDPOINT) => request.header("x-api-key", key.plain()),
             Some(_) | None => request,
-        }
+        };
+        endpoint.authorize(request)
     }
 
     fn write_prompt(&self, request: &ModelRequest<'_>, fields: &mut JsonFields) {

@@ -7,6 +7,7 @@ use serde_json::json;
 use strum::VariantArray;
 
 use super::*;
+use crate::llm::headers::CustomHeaders;
 use crate::llm::key::ApiKey;
 use crate::llm::remote::adaptation::OptionalParameter;
 use crate::llm::remote::answer::ServerAnswer;
@@ -18,6 +19,7 @@ fn endpoint(api: ApiFormat, url: &str) -> Endpoint {
         name: "test".parse().unwrap(),
         url: url.parse().unwrap(),
         key: Some(ApiKey::parse("k").unwrap()),
+        headers: CustomHeaders::default(),
         api,
     }
 }
