@@ -47,7 +47,10 @@ pub async fn run(args: &RetryArgs) -> anyhow::Result<ExitCode> {
     }
 
     let id = run.run;
-    let request = v1::RetryRequest { run: id.into() };
+    let request = v1::RetryRequest {
+        run: id.into(),
+        keeps_crashes: false,
+    };
     let retried = client.call(ControlClient::retry, request).await?.problems_n;
     let output = RetryOutput {
         run: id,

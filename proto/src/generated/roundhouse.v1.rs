@@ -2802,6 +2802,10 @@ pub struct RunStatus {
     /// warning, and a second line of the form `hint: …`; at most 4 KiB.
     #[prost(string, tag = "52")]
     pub failure_warning: ::prost::alloc::string::String,
+    /// Set while a sample's call has to be made again because its worker has reached its time limit. It is a warning, and a
+    /// second line of the form `hint: …`; at most 4 KiB.
+    #[prost(string, tag = "54")]
+    pub time_limit_warning: ::prost::alloc::string::String,
     /// Who submitted the run; unset if unknown.
     #[prost(message, optional, tag = "53")]
     pub owner: ::core::option::Option<Owner>,
@@ -3098,6 +3102,10 @@ pub struct RetryRequest {
     /// The run id, 16 bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub run: ::prost::bytes::Bytes,
+    /// Whether the samples on which an external method has crashed or timed out keep their errors. An older coordinator
+    /// requeues them too.
+    #[prost(bool, tag = "2")]
+    pub keeps_crashes: bool,
 }
 /// Confirms that problems were requeued.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

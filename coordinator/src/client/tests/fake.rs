@@ -73,6 +73,7 @@ pub(crate) fn status(id: u128) -> v1::RunStatus {
         started_unix_s: 1_770_651_045,
         unwritten: String::new(),
         failure_warning: String::new(),
+        time_limit_warning: String::new(),
         caveats: Vec::new(),
         subdirectory: None,
         evaluation_jobs_ready_n: Some(1),

@@ -270,6 +270,7 @@ async fn reopen_if_outdated(client: &CoordinatorConnection, known: &SeenRun) -> 
     if is_cancelled_for_edit(known) {
         let request = v1::RetryRequest {
             run: known.run.into(),
+            keeps_crashes: false,
         };
         client.call(ControlClient::retry, request).await?;
     }
@@ -338,7 +339,13 @@ pub(super) async fn continue_run(
 
     set_budget(client, run, budget).await;
     client
-        .call(ControlClient::retry, v1::RetryRequest { run: run.into() })
+        .call(
+            ControlClient::retry,
+            v1::RetryRequest {
+                run: run.into(),
+                keeps_crashes: false,
+            },
+        )
         .await?;
     Ok(())
 }

@@ -73,6 +73,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         started_unix_s: view.spec.started.unix_us.div_euclid(1_000_000),
         unwritten: String::new(),
         failure_warning: String::new(),
+        time_limit_warning: String::new(),
         caveats: Vec::new(),
         subdirectory: None,
         limits_changed: false,

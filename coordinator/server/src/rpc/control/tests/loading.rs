@@ -90,7 +90,13 @@ async fn cancelled_run_is_retried_after_a_restart() {
     updates(&mut bench, run).await;
     bench = bench.restarted().await;
     assert_eq!(loaded_n(&bench).await, 0);
-    let retried = bench.control.retry(v1::RetryRequest { run: run.into() }).await;
+    let retried = bench
+        .control
+        .retry(v1::RetryRequest {
+            run: run.into(),
+            keeps_crashes: false,
+        })
+        .await;
     assert_eq!(retried.unwrap().get_ref().problems_n, 2);
     bench = bench.restarted().await;
     assert_eq!(bench.get(run).await.unwrap().jobs_ready_n, 2);
@@ -191,7 +197,10 @@ async fn retried_run_copies_from_a_released_source() {
 
     bench
         .control
-        .retry(v1::RetryRequest { run: copy.run.into() })
+        .retry(v1::RetryRequest {
+            run: copy.run.into(),
+            keeps_crashes: false,
+        })
         .await
         .unwrap();
     updates(&mut bench, copy.run).await;
