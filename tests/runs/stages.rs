@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
@@ -277,6 +278,66 @@ fn losses_are_repeated_three_times_on_both_sides() {
 
     comparison.run(flags, 3);
     assert_eq!(comparison.calls(), (1 + 1) + (2 + 3));
+}
+
+/// Crashes on the hard problem, and notes each crash in the file `LOG`.
+const CRASHING: &str = "def solve(problem):
+    if 'hard' in problem.statement:
+        open('LOG', 'a').write('crashed\\n')
+        raise ValueError('too hard')
+    return problem.ask(problem.statement)
+";
+
+/// Has `compare` run a method that crashes on one sample, while the server loses the other sample once.
+fn assert_crash_is_not_repeated(compare: impl FnOnce(&Comparison, &str) -> String) {
+    let is_lost = AtomicBool::new(false);
+    let server = ModelServer::start(move |request| {
+        let is_from_method = request
+            .messages()
+            .last()
+            .is_some_and(|(_, text)| text.starts_with("This is"));
+        if is_from_method && !is_lost.swap(true, Ordering::Relaxed) {
+            ScriptedResponse::refusal(400, "odd", "something went wrong")
+        } else {
+            answer(request)
+        }
+    });
+    let comparison = Comparison {
+        server,
+        ..Comparison::losing(&[])
+    };
+
+    let elsewhere = TestDir::new();
+    let log = elsewhere.path().join("crashes");
+    let method = CRASHING.replace("LOG", log.to_str().unwrap());
+    fs::write(comparison.place.path().join("mine.py"), method).unwrap();
+
+    let output = compare(
+        &comparison,
+        "--against-sampling --baseline-samples 2 --method mine.py:solve",
+    );
+    assert_has(&output, "(1 of at most 3 times)");
+    assert!(!output.contains("(2 of at most 3 times)"), "{output}");
+    assert_eq!(fs::read_to_string(log).unwrap(), "crashed\n");
+}
+
+#[test]
+fn local_repeat_of_losses_keeps_crashes() {
+    assert_crash_is_not_repeated(|comparison, flags| comparison.run(flags, 3));
+}
+
+#[test]
+fn submitted_repeat_of_losses_keeps_crashes() {
+    assert_crash_is_not_repeated(|comparison, flags| {
+        let method = format!("{}:solve", comparison.place.path().join("mine.py").display());
+        let endpoint = format!("lab={}", comparison.server.url());
+        let mut fleet = Fleet::start();
+        fleet.join(
+            &["--role", "gen,eval", "--endpoint", &endpoint, "--method", &method],
+            &[],
+        );
+        comparison.submit(&fleet, flags, 3)
+    });
 }
 
 #[test]

@@ -26,6 +26,7 @@ use crate::limits::limiter::CallLimiter;
 use crate::queue::JobQueue;
 use crate::record::{JobRecord, PendingFile, RunRecord, StoreWrite, StoredRecords};
 use crate::run::{CallLimits, RunSpec};
+use crate::runs::error_cause::RetryScope;
 use crate::runs::pending_files::PendingFiles;
 use crate::runs::pipeline::Run;
 use crate::views::figures::LifetimeCounters;
@@ -295,7 +296,8 @@ impl Coordinator {
             Event::HoldEnded { spec, spec_blob } => self.hold_ended(now, spec, spec_blob, effects),
             Event::HoldsReviewed { unattended } => self.holds_reviewed(now, &unattended, effects),
             Event::ComparisonsChanged { run, blob } => self.comparisons_changed(run, blob, effects),
-            Event::RetryRequested { run } => self.retry_requested(now, run, effects),
+            Event::RetryRequested { run } => self.retry_requested(now, run, RetryScope::All, effects),
+            Event::LossRetryRequested { run } => self.retry_requested(now, run, RetryScope::Losses, effects),
             Event::CancelRequested { run, reason, cause } => {
                 self.cancel_requested(now, run, &reason, cause, effects);
             }

@@ -10,6 +10,7 @@ use crate::leases::history::LeaseHistory;
 use crate::record::{
     AnswerOrigin, EvaluationSubject, JobOutcome, JobRecord, LAST_FAILURE_CHARS_MAX, StoredState,
 };
+use crate::runs::error_cause::RetryScope;
 
 /// State of a job.
 ///
@@ -201,9 +202,9 @@ impl Job {
         matches!(self.state, JobState::Settled(_))
     }
 
-    /// Reopens the job if it ended with an infrastructure error. Returns whether it was reopened.
-    pub(crate) fn reopen_error(&mut self) -> bool {
-        if !matches!(self.outcome(), Some(JobOutcome::Error(_))) {
+    /// Reopens the job if it ended with an error in `scope`. Returns whether it was reopened.
+    pub(crate) fn reopen_error(&mut self, scope: RetryScope) -> bool {
+        if !matches!(self.outcome(), Some(JobOutcome::Error(failure)) if scope.includes(failure)) {
             return false;
         }
 

@@ -64,7 +64,7 @@ pub(super) enum Command {
     DrawStage(WantedStage),
     /// Follow it until there may be room for another run, or until it stops. In that case, call [`Driver::record_end`].
     Follow,
-    /// Ask for its lost samples for the given time, counted from 1, and then follow it.
+    /// Ask for its lost samples for the given time, counted from 1, and then follow it. Its crashes stay.
     RepeatLosses(u32),
     /// Wait a moment, because a baseline is held until this method has finished a sample.
     AwaitSample,

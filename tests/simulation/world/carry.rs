@@ -52,6 +52,7 @@ impl World {
             }
             Event::Submitted { .. }
             | Event::RetryRequested { .. }
+            | Event::LossRetryRequested { .. }
             | Event::CancelRequested { .. }
             | Event::DeleteRequested { .. }
             | Event::StopRequested { .. }

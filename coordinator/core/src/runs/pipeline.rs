@@ -43,6 +43,7 @@ use crate::limits::pricing::{BudgetUnit, RunBudget, Spending};
 use crate::record::{AnswerOrigin, CancelCause, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
 use crate::run::{ModelAt, RunSpec};
 use crate::runs::edits::MethodEdits;
+use crate::runs::error_cause::RetryScope;
 use crate::runs::sources::CopyStage;
 use crate::workers::fleet::FleetCapacity;
 use crate::workers::needs::{JudgeNeeds, newest_feature};
@@ -516,12 +517,12 @@ impl Run {
         true
     }
 
-    /// Reopens a cancelled run and the jobs that ended with infrastructure errors.
-    pub(crate) fn reopen(&mut self, now: EventTime, holds_session: bool) -> Reopened {
+    /// Reopens a cancelled run and the jobs whose errors are in `scope`.
+    pub(crate) fn reopen(&mut self, now: EventTime, scope: RetryScope, holds_session: bool) -> Reopened {
         let jobs: Vec<JobId> = self
             .problems
             .iter_mut()
-            .flat_map(ProblemState::reopen_errors)
+            .flat_map(|problem| problem.reopen_errors(scope))
             .collect();
         let was_cancelled = self.record.cancelled.take().is_some();
         self.record.cancel_cause = None;

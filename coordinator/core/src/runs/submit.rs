@@ -13,6 +13,7 @@ use crate::record::{
     StoreWrite,
 };
 use crate::run::{PRIORITY_MAX, RunFileSet, RunSpec};
+use crate::runs::error_cause::RetryScope;
 use crate::runs::pipeline::{Run, RunMode};
 
 impl Coordinator {
@@ -109,14 +110,20 @@ impl Coordinator {
         None
     }
 
-    pub(crate) fn retry_requested(&mut self, now: EventTime, id: RunId, effects: &mut Effects) {
+    pub(crate) fn retry_requested(
+        &mut self,
+        now: EventTime,
+        id: RunId,
+        scope: RetryScope,
+        effects: &mut Effects,
+    ) {
         let holds_session = self.holds_session(id);
         let Some(run) = self.runs.get_mut(&id).filter(|run| run.unloaded().is_none()) else {
             return;
         };
 
         run.mode = RunMode::Running;
-        let reopened = run.reopen(now, holds_session);
+        let reopened = run.reopen(now, scope, holds_session);
         let sessions = reopened.jobs.iter().filter(|job| job.kind == JobKind::Generate);
         run.outages.forget(sessions.map(|job| job.problem));
         if !reopened.is_changed {

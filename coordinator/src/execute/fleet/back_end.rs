@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use roundhouse_core::limits::pricing::{RunBudget, Spending};
+use roundhouse_core::limits::pricing::Spending;
 use roundhouse_core::run::{LaterStage, RunSpec};
 use roundhouse_proto::RunId;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
@@ -148,11 +148,7 @@ impl BackEnd for FleetBackEnd<'_> {
 
     fn repeat_losses(&mut self, run: &PlannedFleetRun) -> anyhow::Result<Option<ExitCode>> {
         let spec = &run.setup.built.spec;
-        wait_for(continuing::continue_run(
-            self.client,
-            spec.run,
-            RunBudget::default(),
-        ))?;
+        wait_for(continuing::repeat_losses(self.client, spec.run))?;
         Ok(Some(wait_for(self.follow_and_download(spec))?.code))
     }
 

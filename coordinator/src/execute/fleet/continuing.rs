@@ -3,6 +3,7 @@
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::record::CancelCause;
 use roundhouse_core::run::{RunSource, RunSpec};
+use roundhouse_core::runs::error_cause::RetryScope;
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
@@ -330,6 +331,20 @@ pub(super) async fn continue_run(
     run: RunId,
     budget: RunBudget,
 ) -> anyhow::Result<()> {
+    retry(client, run, budget, RetryScope::All).await
+}
+
+/// Asks again for a run's lost samples, unless a user has paused or cancelled the run.
+pub(super) async fn repeat_losses(client: &CoordinatorConnection, run: RunId) -> anyhow::Result<()> {
+    retry(client, run, RunBudget::default(), RetryScope::Losses).await
+}
+
+async fn retry(
+    client: &CoordinatorConnection,
+    run: RunId,
+    budget: RunBudget,
+    scope: RetryScope,
+) -> anyhow::Result<()> {
     let Some(known) = client.run(run).await? else {
         return Ok(());
     };
@@ -338,15 +353,11 @@ pub(super) async fn continue_run(
     }
 
     set_budget(client, run, budget).await;
-    client
-        .call(
-            ControlClient::retry,
-            v1::RetryRequest {
-                run: run.into(),
-                keeps_crashes: false,
-            },
-        )
-        .await?;
+    let request = v1::RetryRequest {
+        run: run.into(),
+        keeps_crashes: scope == RetryScope::Losses,
+    };
+    client.call(ControlClient::retry, request).await?;
     Ok(())
 }
 

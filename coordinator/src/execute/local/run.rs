@@ -6,6 +6,7 @@ use anyhow::{Context, bail};
 use roundhouse_core::limits::pricing::BudgetUnit;
 use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
 use roundhouse_core::run::{ModelAt, RunSpec};
+use roundhouse_core::runs::error_cause::RetryScope;
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::ExternalMethod;
 use roundhouse_proto::diagnostic::Diagnostic;
@@ -63,6 +64,8 @@ pub(crate) struct ExperimentPart {
     pub(crate) command: TypedCommand,
     /// How the experiment's cost was approved. A run that turns out to cost more is approved in the same way.
     pub(crate) approval: Approval,
+    /// Which errors are retried if the run is resumed.
+    pub(crate) retry_scope: RetryScope,
     /// Whether the command has no other run.
     pub(crate) is_only_run: bool,
     /// Set if other runs may overlap with it.

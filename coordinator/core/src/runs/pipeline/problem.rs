@@ -8,6 +8,7 @@ use roundhouse_proto::{
 
 use crate::job::Job;
 use crate::record::{AnswerOrigin, JobOutcome};
+use crate::runs::error_cause::RetryScope;
 use crate::views::summary::{ProblemOutcome, SampleWorkers, TestRunResult, TestRunSummary};
 
 /// One problem of a run.
@@ -64,16 +65,16 @@ impl ProblemState {
         }
     }
 
-    /// Reopens the jobs that ended with infrastructure errors, and returns them. Round tests are reopened only if their
+    /// Reopens the jobs whose errors are in `scope`, and returns them. Round tests are reopened only if their
     /// session is unfinished, because nothing else uses their report.
-    pub(super) fn reopen_errors(&mut self) -> Vec<JobId> {
+    pub(super) fn reopen_errors(&mut self, scope: RetryScope) -> Vec<JobId> {
         // Round tests sort before the final evaluation, and round evaluations sort after it.
         let (Ok(index) | Err(index)) = self.find_evaluation(JobKind::Evaluate);
         let (round_tests, evaluations) = self.evaluations.split_at_mut(index);
 
         let mut reopened = Vec::new();
         let mut reopen = |job: &mut Job| {
-            if job.reopen_error() {
+            if job.reopen_error(scope) {
                 reopened.push(job.id);
             }
         };

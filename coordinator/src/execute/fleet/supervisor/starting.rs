@@ -2,7 +2,6 @@
 
 use anyhow::anyhow;
 use roundhouse_core::comparison::{ComparedRun, ComparisonEvent};
-use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::run::{KeptSettings, RunSpec};
 use roundhouse_dataset::BlobSpool;
 use roundhouse_proto::RunId;
@@ -12,7 +11,7 @@ use super::mandate::{Mandate, Turn};
 use crate::client::wait_for;
 use crate::console::messages::notice;
 use crate::execute::driver::next_stage::WantedStage;
-use crate::execute::fleet::continuing::{continue_run, continue_source};
+use crate::execute::fleet::continuing::{continue_run, continue_source, repeat_losses};
 use crate::execute::fleet::model_check::{SampleMix, confirm};
 use crate::execute::fleet::stages::DerivedStage;
 use crate::execute::fleet::submission::upload_and_submit;
@@ -96,7 +95,7 @@ impl Mandate<'_> {
         })
         .await?;
 
-        continue_run(&self.client, run, RunBudget::default()).await?;
+        repeat_losses(&self.client, run).await?;
         turn.store(|comparison| comparison.add_event(ComparisonEvent::LossesRepeated { run, count }))
             .await
     }

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
+use roundhouse_core::runs::error_cause::RetryScope;
 use roundhouse_core::runs::load::RunLoad;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_storage::data_dir::STATE_DIR;
@@ -165,7 +166,7 @@ impl BackEnd for LocalBackEnd<'_> {
     /// when it is followed.
     fn start(&mut self, run: &mut PlannedLocalRun) -> anyhow::Result<()> {
         match self.open.take() {
-            Some(open) => self.start_among(open, run, Turn::AfterOpenRuns),
+            Some(open) => self.start_among(open, run, Turn::AfterOpenRuns, RetryScope::All),
             None => _ = self.server.switch_to(&run.request)?,
         }
         Ok(())
@@ -179,12 +180,11 @@ impl BackEnd for LocalBackEnd<'_> {
         if let Some(open) = &mut self.open {
             open.forget_early_failure();
         }
-        self.follow_or_start(run)
+        self.follow_or_start(run, RetryScope::All)
     }
 
-    /// Resuming a run repeats its errors.
     fn repeat_losses(&mut self, run: &PlannedLocalRun) -> anyhow::Result<Option<ExitCode>> {
-        self.follow_or_start(run)
+        self.follow_or_start(run, RetryScope::Losses)
     }
 
     fn stop_runs(&mut self) -> bool {
@@ -205,7 +205,11 @@ impl LocalBackEnd<'_> {
     }
 
     /// Follows the run whose turn it is, and first starts it unless it is open.
-    fn follow_or_start(&mut self, run: &PlannedLocalRun) -> anyhow::Result<Option<ExitCode>> {
+    fn follow_or_start(
+        &mut self,
+        run: &PlannedLocalRun,
+        retry_scope: RetryScope,
+    ) -> anyhow::Result<Option<ExitCode>> {
         if self.share_of(run).is_none() {
             // After Ctrl-C, the previous run may still have finished, with an ordinary exit code.
             if was_signalled() {
@@ -217,13 +221,13 @@ impl LocalBackEnd<'_> {
                 self.writes.explain_wait(previous, run);
             }
             if let Some(open) = self.open.take().or_else(|| self.prepare_overlap(run)) {
-                self.start_among(open, run, Turn::Now);
+                self.start_among(open, run, Turn::Now, retry_scope);
             }
         }
 
         let followed = match &mut self.open {
             Some(open) => open.follow_first(),
-            None => self.task_for(run, None)?.perform().map(Some),
+            None => self.task_for(run, None, retry_scope)?.perform().map(Some),
         };
         self.open.take_if(|open| open.is_empty());
 
@@ -259,12 +263,23 @@ impl LocalBackEnd<'_> {
             .ok()
     }
 
-    fn start_among(&mut self, mut open: OpenRuns, run: &PlannedLocalRun, turn: Turn) {
-        open.start(run, turn, |share| self.task_for(run, Some(share)));
+    fn start_among(
+        &mut self,
+        mut open: OpenRuns,
+        run: &PlannedLocalRun,
+        turn: Turn,
+        retry_scope: RetryScope,
+    ) {
+        open.start(run, turn, |share| self.task_for(run, Some(share), retry_scope));
         self.open = Some(open);
     }
 
-    fn task_for(&mut self, run: &PlannedLocalRun, share: Option<RunShare>) -> anyhow::Result<RunTask> {
+    fn task_for(
+        &mut self,
+        run: &PlannedLocalRun,
+        share: Option<RunShare>,
+        retry_scope: RetryScope,
+    ) -> anyhow::Result<RunTask> {
         let PlannedLocalRun { step, setup, .. } = run;
         let dir = &self.experiment.dir;
         let remaining = match &share {
@@ -285,6 +300,7 @@ impl LocalBackEnd<'_> {
             servers: setup.servers_with(server.as_deref()),
             command: self.experiment.command.clone(),
             approval: self.approval,
+            retry_scope,
             is_only_run: !self.has_several_runs,
             share,
         };
