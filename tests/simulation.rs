@@ -4,6 +4,7 @@
 //! A seed fully determines a simulated world, and nothing here reads a clock or sleeps. `ROUNDHOUSE_SEED=n` runs a
 //! single world and prints its events on failure. `ROUNDHOUSE_THOROUGH` runs many more worlds.
 
+mod allocations;
 mod budgets;
 mod costs;
 mod fairness;

@@ -3,10 +3,11 @@
 use std::process::Child;
 
 use roundhouse_tests::fleet::Fleet;
+use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::processes::{kill_9, pause, terminate};
-use roundhouse_tests::wait_until;
+use roundhouse_tests::{assert_has, wait_until};
 
-use super::{assert_code, text_of};
+use super::{assert_code, text_of, write_sums};
 
 const SUBMIT: [&str; 5] = ["submit", "--model", "reference", "--limit=3", "--wait"];
 
@@ -76,4 +77,38 @@ fn generation_worker_stops_despite_pending_tests() {
         "{}",
         text_of(&fleet, "run.err")
     );
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn status_says_that_a_time_limit_has_cut_a_call() {
+    let server = ModelServer::start(|_| ScriptedResponse::Hang);
+    let endpoint = format!("lab={}", server.url());
+    let mut fleet = Fleet::start();
+    let problems = write_sums(&fleet.place, 1);
+    let submit = format!(
+        "submit --problems {} --model m --method direct --wait",
+        problems.display()
+    );
+    let mut watcher = fleet.spawn_client("run", &submit.split(' ').collect::<Vec<_>>());
+    wait_until("the run waits for a worker", || {
+        text_of(&fleet, "run.err").contains("is blocked")
+    });
+
+    // This limit is shorter than the estimate for a session.
+    let short = fleet.join(
+        &["--role", "gen", "--endpoint", &endpoint, "--time-limit", "20s"],
+        &[],
+    );
+    wait_until("the call is in progress", || server.in_flight() == 1);
+    fleet.wait_for_worker(short);
+
+    let warning = "calls were cut after up to 1 minute because their workers reached their time limits";
+    wait_until("the watcher warns", || {
+        text_of(&fleet, "run.err").contains(warning)
+    });
+    assert_has(&fleet.client(&["status"]).stdout, warning);
+
+    kill_9(watcher.id());
+    watcher.wait().unwrap();
 }

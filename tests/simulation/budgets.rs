@@ -438,7 +438,7 @@ fn tokens(limit: u64) -> RunBudget {
     }
 }
 
-fn session_events() -> [SessionEvent; 2] {
+pub(super) fn session_events() -> [SessionEvent; 2] {
     let answer = SessionEvent::Said {
         speaker: Speaker::Coder,
         round: 0,

@@ -229,6 +229,7 @@ impl Coordinator {
 
         if let Some(run) = self.runs.get_mut(&id) {
             run.count_open();
+            run.restore_lengths();
             self.queue
                 .add_run(run.order, run.record.owner.clone(), run.record.priority);
             if run.record.pause.is_some() {
@@ -452,6 +453,7 @@ impl Coordinator {
             }
             WorkerMsg::Goodbye { .. } => {
                 self.end_drain(worker, effects);
+                self.take_back_cut_sessions(now, worker, effects);
                 self.remove_worker(now, link, RemovalReason::Left, effects);
             }
         }

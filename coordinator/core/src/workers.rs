@@ -6,3 +6,4 @@ pub(crate) mod fleet;
 pub mod interpreter;
 pub(crate) mod join;
 pub(crate) mod needs;
+pub(crate) mod time_limits;

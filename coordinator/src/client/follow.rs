@@ -52,6 +52,7 @@ pub struct RunFollower<W: Write> {
     blocked: BTreeMap<String, Blockage>,
     /// Whether the most recent warning about an unwritable run directory still applies.
     is_unwritten: bool,
+    has_warned_of_cuts: bool,
     reports_written: bool,
 }
 
@@ -72,6 +73,7 @@ impl<W: Write> RunFollower<W> {
             notices: BTreeSet::new(),
             blocked: BTreeMap::new(),
             is_unwritten: false,
+            has_warned_of_cuts: false,
             reports_written: false,
         }
     }
@@ -129,6 +131,10 @@ impl<W: Write> RunFollower<W> {
             (false, false) | (true, true) => {}
         }
         lines.extend(self.printer.unless_warned(&run.failure_warning));
+        if !run.time_limit_warning.is_empty() && !self.has_warned_of_cuts {
+            self.has_warned_of_cuts = true;
+            lines.push(Message::warning(&run.time_limit_warning));
+        }
 
         self.is_unwritten = is_unwritten;
         self.run = run;

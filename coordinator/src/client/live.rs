@@ -203,7 +203,7 @@ fn progress(run: &SeenRun) -> LiveProgress {
     let warnings = run
         .warnings
         .iter()
-        .chain([&run.failure_warning])
+        .chain(run.cautions())
         .filter(|text| !text.is_empty())
         .cloned()
         .collect();

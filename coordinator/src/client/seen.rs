@@ -112,6 +112,9 @@ pub struct SeenRun {
     /// The warning, with its hint, that unusually many samples of an unfinished run have failed early.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub failure_warning: String,
+    /// The warning, with its hint, that the workers' time limits have cut calls.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub time_limit_warning: String,
     /// The reasons to doubt the score, if they were asked for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub caveats: Vec<SeenCaveat>,
@@ -181,6 +184,12 @@ impl TryFrom<v1::DamagedRun> for SeenDamaged {
 }
 
 impl SeenRun {
+    /// Returns the warnings about a run that is not blocked by them.
+    pub fn cautions(&self) -> impl Iterator<Item = &String> {
+        let warnings = [&self.failure_warning, &self.time_limit_warning];
+        warnings.into_iter().filter(|warning| !warning.is_empty())
+    }
+
     /// Returns the calls that have begun and not ended.
     pub fn in_progress(&self) -> CallsInProgress {
         CallsInProgress {
@@ -290,6 +299,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
                 .transpose()?,
             subdirectory: status.subdirectory,
             failure_warning: hinted_lines(&status.failure_warning, REASON_CHARS_MAX),
+            time_limit_warning: hinted_lines(&status.time_limit_warning, REASON_CHARS_MAX),
             caveats: status.caveats.into_iter().map(SeenCaveat::from).collect(),
         })
     }

@@ -270,8 +270,8 @@ fn overview(runs: &[SeenRun], damaged: &[SeenDamaged], workers: &[SeenWorker]) -
         for warning in &run.warnings {
             text += &format!("warning: run {name} is blocked: {warning}\n");
         }
-        if !run.failure_warning.is_empty() {
-            text += &format!("warning: run {name}: {}\n", run.failure_warning);
+        for warning in run.cautions() {
+            text += &format!("warning: run {name}: {warning}\n");
         }
         if !run.caveats.is_empty() {
             let mut kinds: Vec<&str> = run.caveats.iter().map(|caveat| caveat.kind.as_str()).collect();
@@ -379,8 +379,8 @@ fn details(run: &SeenRun) -> String {
     for warning in &run.warnings {
         text += &format!("warning: the run is blocked: {warning}\n");
     }
-    if !run.failure_warning.is_empty() {
-        text += &format!("warning: {}\n", run.failure_warning);
+    for warning in run.cautions() {
+        text += &format!("warning: {warning}\n");
     }
     for caveat in &run.caveats {
         text += &format!("warning: {}\n", caveat.text);

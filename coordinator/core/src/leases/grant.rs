@@ -147,7 +147,7 @@ impl Coordinator {
     }
 
     /// Assigns the lane's first job that some worker can accept. A job is skipped only if it must avoid the workers
-    /// that have capacity, for example because it failed on them.
+    /// that have capacity, for example because it failed on them, or if it needs more time than others since a call was cut.
     fn assign_next(
         &mut self,
         now: EventTime,
@@ -181,7 +181,7 @@ impl Coordinator {
                 class: turn.class,
                 yields: self.has_yielding(turn),
                 needs,
-                length_ms: run.expected_ms(&id),
+                length_ms: self.needed_ms(now, run, &id),
                 test_set,
                 failed_at: run.failed_at(&id),
                 avoided: &avoided,
@@ -190,10 +190,8 @@ impl Coordinator {
 
             match self.find(&demand, turn.run_priority()) {
                 WorkerMatch::Worker(worker) => break (id, needs, worker, test_set),
-                WorkerMatch::Elsewhere if skipped < SKIPPED_MAX => {
-                    skipped += 1;
-                    next = self.queue.next_in_lane(turn, &id);
-                }
+                WorkerMatch::Elsewhere if skipped < SKIPPED_MAX => {}
+                WorkerMatch::NoTime if skipped < SKIPPED_MAX && run.lengths.cut_count(&id) > 0 => {}
                 // Jobs of another run might be shorter, or allowed to use these workers.
                 WorkerMatch::NoTime | WorkerMatch::Elsewhere => return AfterTurn::NextLane,
                 WorkerMatch::NoRoom if !avoided.is_empty() => return AfterTurn::NextLane,
@@ -203,6 +201,9 @@ impl Coordinator {
                     return AfterTurn::NextLane;
                 }
             }
+
+            skipped += 1;
+            next = self.queue.next_in_lane(turn, &id);
         };
 
         let Some(link) = self.fleet.link_of(worker) else {

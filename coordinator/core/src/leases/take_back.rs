@@ -20,6 +20,8 @@ use crate::views::figures::TakenBack;
 /// The maximum number of times that a job is assigned. After that, any attempt that ends without a result fails the job
 /// permanently. This stops a job from looping forever when workers keep handing it back.
 const GRANTS_MAX: u32 = 100;
+/// A session fails once time limits have cut this many of its calls in a row, since each of them is paid.
+const CUTS_MAX: u32 = 20;
 
 /// How an attempt ended without a result.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +43,8 @@ pub(crate) enum AttemptEnd<'a> {
     Returned(&'a str),
     /// The worker sent its goodbye message while running the job.
     Left,
+    /// The worker did so during a call, because it had reached its time limit.
+    OutOfTime,
     /// The worker was disconnected because of another job. It may reconnect and continue this one.
     CutOff,
 }
@@ -53,6 +57,7 @@ impl<'a> AttemptEnd<'a> {
             Self::Missing => "its worker no longer has it",
             Self::Torn => "events of its generation are missing",
             Self::Left => "its worker exited",
+            Self::OutOfTime => "its worker reached its time limit during a call",
             Self::CutOff => "its worker was disconnected",
             Self::Stuck(reason) | Self::Failed(reason) | Self::Returned(reason) => reason,
         }
@@ -65,7 +70,7 @@ impl<'a> AttemptEnd<'a> {
             Self::Stuck(_) => taken_back.stuck += 1,
             Self::Failed(_) => taken_back.failed += 1,
             Self::Missing | Self::Returned(_) => taken_back.returned += 1,
-            Self::Left | Self::CutOff => taken_back.left += 1,
+            Self::Left | Self::OutOfTime | Self::CutOff => taken_back.left += 1,
         }
     }
 
@@ -75,7 +80,9 @@ impl<'a> AttemptEnd<'a> {
         match self {
             Self::Lost | Self::Restarted => progress == LeaseProgress::Started,
             Self::Stuck(_) | Self::Failed(_) => true,
-            Self::Missing | Self::Torn | Self::Returned(_) | Self::Left | Self::CutOff => false,
+            Self::Missing | Self::Torn | Self::Returned(_) | Self::Left | Self::OutOfTime | Self::CutOff => {
+                false
+            }
         }
     }
 
@@ -83,7 +90,9 @@ impl<'a> AttemptEnd<'a> {
     fn may_have_called(self, progress: LeaseProgress) -> bool {
         match self {
             // The job may have started even if the worker's `Started` message never arrived.
-            Self::Lost | Self::Restarted | Self::Stuck(_) | Self::Torn | Self::CutOff => true,
+            Self::Lost | Self::Restarted | Self::Stuck(_) | Self::Torn | Self::OutOfTime | Self::CutOff => {
+                true
+            }
             // If the job had started, the worker would have reported it.
             Self::Missing | Self::Left => progress >= LeaseProgress::Started,
             Self::Failed(_) | Self::Returned(_) => false,
@@ -160,6 +169,7 @@ impl Coordinator {
         let index = run.place(id.problem);
         let attempts_max = run.spec.attempts_max;
         let is_abandoned = run.is_abandoned(&id);
+        let cut_count = run.lengths.cut_count(&id);
 
         if attempt.may_have_called(progress) {
             let calls_in_flight = run.count_calls_in_flight(&id, lease);
@@ -195,7 +205,7 @@ impl Coordinator {
         });
         job.wait_again(now, at_ms);
 
-        if let Some(attempts) = exhausted_attempts(job, attempts_max) {
+        if let Some(attempts) = exhausted_attempts(job, attempts_max, cut_count) {
             let failure = given_up(attempts, reason);
             self.note_last_worker(&id, worker);
             self.settle(now, id, JobOutcome::Error(failure), effects);
@@ -301,9 +311,11 @@ impl Coordinator {
 }
 
 /// Returns the count of attempts that has reached its limit, or None if the job may be attempted again.
-fn exhausted_attempts(job: &Job, attempts_max: u32) -> Option<u32> {
+fn exhausted_attempts(job: &Job, attempts_max: u32, cut_count: u32) -> Option<u32> {
     if job.failed_attempts >= attempts_max {
         Some(job.failed_attempts)
+    } else if cut_count >= CUTS_MAX {
+        Some(cut_count)
     } else if job.attempts >= GRANTS_MAX {
         Some(job.attempts)
     } else {

@@ -98,7 +98,8 @@ impl Coordinator {
         let has_better_replica = !has_begun && self.has_better_replica(now, &job);
         let must_stop = !has_begun && self.makes_no_call(run);
         let must_move = has_better_replica && !self.may_call_faulty(now, &job);
-        if must_stop || must_move {
+        let lacks_time = !has_begun && self.lacks_time_for_call(now, run, &job);
+        if must_stop || must_move || lacks_time {
             effects.send(link, CoordMsg::CallRefused { call });
             return;
         }
@@ -120,7 +121,7 @@ impl Coordinator {
         if let Some(run) = self.runs.get_mut(&job.run) {
             run.open_calls.want(job, &request);
             if has_begun {
-                run.open_calls.begin(job, &request);
+                run.open_calls.begin(now.monotonic_ms, job, &request);
             }
         }
 

@@ -177,7 +177,7 @@ impl Coordinator {
                     run,
                     avoided: self.avoided_workers(now, run, &first),
                     needs,
-                    length_ms: run.expected_ms(&first),
+                    length_ms: self.needed_ms(now, run, &first),
                     slots,
                 });
             }

@@ -43,6 +43,8 @@ struct Step {
 #[derive(Debug)]
 struct OpenCall {
     id: CallId,
+    /// When the call was permitted, or reported on a new link.
+    began_ms: u64,
     step: Step,
     limit: u64,
     place: WavePlace,
@@ -72,7 +74,7 @@ impl OpenCalls {
         waves.want(request.answer_tokens_max);
     }
 
-    pub(super) fn begin(&mut self, session: JobId, request: &CallRequest) {
+    pub(super) fn begin(&mut self, now_ms: u64, session: JobId, request: &CallRequest) {
         let step = self.next_step(session, request.speaker);
         let calls = self.sessions.entry(session).or_default();
         if calls.iter().any(|call| call.id == request.id) {
@@ -84,6 +86,7 @@ impl OpenCalls {
         waves.want(request.answer_tokens_max);
         calls.push(OpenCall {
             id: request.id,
+            began_ms: now_ms,
             step,
             limit: request.answer_tokens_max,
             place: waves.begin(request.answer_tokens_max),
@@ -209,6 +212,20 @@ impl OpenCalls {
             total.tokens += call.usage.output;
         }
         total
+    }
+
+    /// Returns how long a session's oldest call in progress has taken, in milliseconds.
+    pub(crate) fn age_ms(&self, session: JobId, now_ms: u64) -> Option<u64> {
+        let calls = self.sessions.get(&session)?.iter();
+        let in_progress = calls.filter(|call| call.stage == CallStage::InProgress);
+        in_progress.map(|call| now_ms.saturating_sub(call.began_ms)).max()
+    }
+
+    /// Returns [`Self::age_ms`] for each session that has a call in progress.
+    pub(crate) fn ages_ms(&self, now_ms: u64) -> impl Iterator<Item = u64> {
+        self.sessions
+            .keys()
+            .filter_map(move |session| self.age_ms(*session, now_ms))
     }
 
     /// Returns the estimated usage of a session's calls whose answers have begun, but are not stored.

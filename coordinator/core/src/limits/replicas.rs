@@ -296,7 +296,7 @@ impl Coordinator {
         id: &JobId,
     ) -> impl Iterator<Item = (WorkerId, &'a EndpointOffer)> {
         let needs = self.needs_of_sessions(run);
-        let length_ms = run.expected_ms(id);
+        let length_ms = self.needed_ms(now, run, id);
 
         let servers = run
             .record
@@ -339,6 +339,13 @@ impl Coordinator {
             Some((ReplicaFault::Unavailable { .. }, _)) => ReplicaCondition::Unavailable,
             Some(_) => ReplicaCondition::Faulty,
         }
+    }
+
+    /// Whether a worker has a healthy replica of the run's endpoint. It is `false` until the run has an endpoint.
+    pub(crate) fn has_healthy_replica(&self, now: EventTime, run: &Run, worker: WorkerId) -> bool {
+        let endpoint = run.record.endpoint.iter();
+        let mut offers = endpoint.flat_map(|endpoint| self.fleet.replicas(worker, endpoint));
+        offers.any(|offer| self.condition(now, run, offer) == ReplicaCondition::Healthy)
     }
 
     /// Returns a replica's condition for a queued session. A replica that the session may try counts as healthy.

@@ -43,7 +43,7 @@ impl Coordinator {
             if let Some(session) = request.session
                 && let Some(run) = self.runs.get_mut(&session.run)
             {
-                run.open_calls.begin(session, request);
+                run.open_calls.begin(now.monotonic_ms, session, request);
             }
         }
 

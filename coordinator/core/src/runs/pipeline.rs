@@ -8,7 +8,7 @@ mod copies;
 mod estimate;
 mod in_flight;
 mod interim;
-mod lengths;
+pub(crate) mod lengths;
 mod long_answers;
 mod method_trial;
 mod outages;
@@ -131,7 +131,7 @@ pub(crate) struct Run {
     /// Whether the reports have been written since the run ended or was last suspended.
     pub(crate) reports_written: bool,
     calls: RunCallTotals,
-    lengths: DurationEstimates,
+    pub(crate) lengths: DurationEstimates,
     trial: MethodTrial,
     problems: Vec<ProblemState>,
     index_of: BTreeMap<u32, usize>,
@@ -250,11 +250,6 @@ impl Run {
     pub(crate) fn restore_job(&mut self, record: JobRecord, now: EventTime) {
         self.clock.advance_to(record.at_ms);
 
-        // If there were several attempts, the duration of the last one is unknown.
-        if record.state.outcome().is_some() && record.attempts == 1 {
-            self.lengths.note(&record.job, record.busy_ms);
-        }
-
         self.has_verdicts |= matches!(record.state.outcome(), Some(JobOutcome::Evaluated { .. }));
         self.insert_job(Job::from_record(record, now.monotonic_ms));
     }
@@ -302,6 +297,9 @@ impl Run {
             problem.callers.push(caller);
         } else if event.depends_on_host() {
             problem.senders.push(sender);
+        }
+        if let Some(ms) = lengths::call_duration_ms(&event) {
+            self.lengths.note_answer(position, ms);
         }
         if let SessionEvent::FilesRead { files } = event {
             self.edits.add_record(files);
@@ -627,11 +625,6 @@ impl Run {
         is_changed
     }
 
-    /// Expected duration of a job, in milliseconds.
-    pub(crate) fn expected_ms(&self, id: &JobId) -> u64 {
-        self.lengths.expected_ms(id)
-    }
-
     /// Records a job's final outcome. Returns `false` if the job already had one.
     pub(crate) fn settle(&mut self, id: &JobId, outcome: JobOutcome, now: EventTime) -> bool {
         let at_ms = self.clock_ms(now);
@@ -654,7 +647,7 @@ impl Run {
         });
 
         self.failed_at.remove(id);
-        self.lengths.note(id, held_ms);
+        self.note_length(id, held_ms);
         if is_verdict {
             self.has_verdicts = true;
         } else if id.kind.is_examples() {

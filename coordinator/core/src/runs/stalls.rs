@@ -33,7 +33,13 @@ impl Coordinator {
             }
         }
 
+        reasons.retain(|reason| !self.is_mere_wait(run, reason));
         reasons
+    }
+
+    /// Whether `reason` only keeps further sessions from starting, while others are in progress.
+    pub(crate) fn is_mere_wait(&self, run: &Run, reason: &StallReason) -> bool {
+        matches!(reason, StallReason::NoTime { role: Role::Gen, .. }) && self.holds_session(run.spec.run)
     }
 
     /// Returns why no connected worker can accept a run's queued jobs of the given role.
@@ -73,10 +79,13 @@ impl Coordinator {
     pub(crate) fn time_missing(&self, now: EventTime, run: &Run, id: &JobId) -> Option<StallReason> {
         let role = role_of(id);
         let needs = self.needs(run, role)?;
-        let needed_ms = run.expected_ms(id);
+        let needed_ms = self.needed_ms(now, run, id);
 
         let has_time = self.fleet.has_time(role, needs, now.monotonic_ms, needed_ms);
-        (!has_time).then_some(StallReason::NoTime { role, needed_ms })
+        (!has_time).then(|| StallReason::NoTime {
+            role,
+            needed_ms: needed_ms.max(run.lengths.expected_ms(id)),
+        })
     }
 
     /// Whether a run has jobs of this role that are waiting only for a worker.
@@ -196,6 +205,7 @@ impl Coordinator {
 
         for id in open_runs {
             self.fit_limits_to_workers(id, effects);
+            self.review_time(now, id);
             self.check_stall(now, id, effects);
         }
     }

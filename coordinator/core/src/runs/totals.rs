@@ -119,6 +119,7 @@ impl Coordinator {
             run.restore_session(event);
         }
         run.count_open();
+        run.restore_lengths();
 
         run.generation_end_reported = true;
         run.verdicts_reported = true;

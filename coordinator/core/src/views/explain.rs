@@ -154,11 +154,12 @@ impl Coordinator {
                 .queue
                 .firsts_of(role, run.order)
                 .find(|id| self.may_start(id));
-            if let Some(first_job) = first_job
-                && self.worker_missing(now, run, role).is_none()
-            {
-                let slot_wait = self.slot_wait(&backlogs, run, &first_job);
-                waits.push(slot_wait.describe(role, None));
+            let Some(first_job) = first_job else { continue };
+
+            match self.worker_missing(now, run, role) {
+                None => waits.push(self.slot_wait(&backlogs, run, &first_job).describe(role, None)),
+                Some(reason) if self.is_mere_wait(run, &reason) => waits.push(reason.to_string()),
+                Some(_) => {}
             }
         }
 

@@ -257,6 +257,8 @@ pub struct RunView {
     pub stuck: Vec<StallReason>,
     /// Why calls and queued jobs wait although the run is not stalled, for display only.
     pub waits: Vec<String>,
+    /// Set while calls that time limits have cut are still unanswered: how long the longest one had taken.
+    pub longest_cut_ms: Option<u64>,
     /// Whether the run has reported that its budget holds calls back. It is `false` once the run is over.
     pub budget_hold_reported: bool,
     /// The number of samples. `spec` lacks them if the run has finished and is not loaded.

@@ -113,12 +113,17 @@ impl ConnectedWorker {
 
     /// Whether the worker has no time limit, or at least `length_ms` remains until that limit.
     fn has_time(&self, now_ms: u64, length_ms: u64) -> bool {
-        let Some(limit_ms) = self.hello.time_limit_ms else {
-            return true;
-        };
+        self.time(now_ms).left_ms >= length_ms
+    }
 
-        let deadline_ms = self.joined_ms.saturating_add(limit_ms);
-        deadline_ms.saturating_sub(now_ms) >= length_ms
+    fn time(&self, now_ms: u64) -> WorkerTime {
+        let used_ms = now_ms.saturating_sub(self.joined_ms);
+        let limit_ms = self.hello.time_limit_ms;
+
+        WorkerTime {
+            limit_ms: limit_ms.unwrap_or(u64::MAX),
+            left_ms: limit_ms.map_or(u64::MAX, |limit_ms| limit_ms.saturating_sub(used_ms)),
+        }
     }
 
     fn view(&self, now_ms: u64, is_lost: bool, is_draining: bool, busy: impl Fn(Role) -> u32) -> WorkerView {
@@ -155,6 +160,14 @@ impl ConnectedWorker {
     }
 }
 
+/// A worker's time until its limit. Both values are `u64::MAX` if it has no limit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WorkerTime {
+    /// The time that it had when it connected.
+    pub(crate) limit_ms: u64,
+    pub(crate) left_ms: u64,
+}
+
 /// A disconnected worker that might return and continue its jobs.
 #[derive(Debug)]
 struct LostWorker {
@@ -174,6 +187,8 @@ pub(crate) struct FleetCapacity {
     pub(crate) open_endpoints: BTreeSet<String>,
     /// The evaluation workers' interpreters, each identified by implementation and minor version.
     pub(crate) interpreters: BTreeSet<(Language, String)>,
+    /// Whether any generation worker has a time limit.
+    pub(crate) has_time_limits: bool,
 }
 
 impl FleetCapacity {
@@ -421,6 +436,25 @@ impl Fleet {
             .any(|worker| worker.can_do(needs) && worker.has_time(now_ms, length_ms))
     }
 
+    /// Returns the time of each suitable generation worker, regardless of current capacity.
+    pub(crate) fn times(
+        &self,
+        needs: JobRequirements<'_>,
+        now_ms: u64,
+    ) -> impl Iterator<Item = (WorkerId, WorkerTime)> {
+        let suitable = self
+            .workers_with(Role::Gen)
+            .filter(move |worker| worker.can_do(needs));
+        suitable.map(move |worker| (worker.hello.worker, worker.time(now_ms)))
+    }
+
+    /// Returns the time until a connected worker's limit, or `u64::MAX` if no limit is known.
+    pub(crate) fn time_left_ms(&self, worker: WorkerId, now_ms: u64) -> u64 {
+        self.workers
+            .get(&worker)
+            .map_or(u64::MAX, |worker| worker.time(now_ms).left_ms)
+    }
+
     /// Whether a worker would take a job of this length if it had a free slot.
     pub(crate) fn would_take(
         &self,
@@ -485,6 +519,9 @@ impl Fleet {
             .flat_map(|worker| &worker.hello.languages)
             .map(|(language, name)| (*language, interpreter::minor(name).to_owned()))
             .collect();
+        let has_time_limits = self
+            .workers_with(Role::Gen)
+            .any(|worker| worker.hello.time_limit_ms.is_some());
 
         self.capacity = FleetCapacity {
             generation_slots: slots(Role::Gen),
@@ -492,6 +529,7 @@ impl Fleet {
             cores: self.host_cores.values().sum(),
             open_endpoints,
             interpreters,
+            has_time_limits,
         };
     }
 

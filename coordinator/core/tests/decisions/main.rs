@@ -7,6 +7,7 @@ mod calls;
 mod cancelling;
 mod checks;
 mod comparisons;
+mod cut_calls;
 mod deferring;
 mod deleting;
 mod details;

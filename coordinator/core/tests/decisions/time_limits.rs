@@ -22,14 +22,15 @@ fn no_time(role: Role, needed_ms: u64) -> Vec<StallReason> {
 fn default_session_estimate_is_one_minute() {
     let mut bench = TestBench::new();
     bench.on(submitted(&spec(2, |_| {})));
-    let effects = bench.join_as(1, limited(1, 2, 0, 59_999));
-    assert_eq!(granted(&effects, 1), []);
-    assert_eq!(bench.view().stuck, no_time(Role::Gen, 60_000));
+    let effects = bench.join_as(1, limited(1, 1, 0, 100_000));
+    assert_eq!(granted(&effects, 1), [generate(1)]);
+
+    bench.pass(40_001);
+    let effects = bench.on(credit(1, Role::Gen, 1));
+    assert_eq!(granted(&effects, 1), [], "less than the required minute remains");
+
     let effects = bench.join_as(2, limited(2, 1, 0, 60_000));
-    assert_eq!(granted(&effects, 2), [generate(1)]);
-    bench.pass(1);
-    let effects = bench.on(credit(2, Role::Gen, 1));
-    assert_eq!(granted(&effects, 2), [], "less than the required minute remains");
+    assert_eq!(granted(&effects, 2), [generate(2)]);
 }
 
 /// Finishes the sessions of problems 1, 2 and so on, with the given durations in seconds.
@@ -65,7 +66,7 @@ fn session_estimate_has_a_minimum_and_ignores_outliers() {
 }
 
 #[test]
-fn session_estimate_is_capped() {
+fn time_outside_calls_is_capped() {
     let mut bench = TestBench::serving(&spec(3, |_| {}), 2, 0);
     sessions_took(&mut bench, &[10_800, 10_800]);
     let effects = bench.join_as(2, limited(2, 1, 0, 30 * 60_000));

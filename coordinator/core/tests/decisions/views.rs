@@ -28,6 +28,7 @@ fn new_run_has_all_sessions_queued() {
         pause: None,
         stuck: vec![roundhouse_core::views::status::StallReason::NoWorker { role: Role::Gen }],
         waits: Vec::new(),
+        longest_cut_ms: None,
         passed_count: 0,
         failed_count: 0,
         error_count: 0,

@@ -117,7 +117,7 @@ fn run_sections(board: &DashboardData, run: &SeenRun, words: &PageTexts, width: 
         Some(Ok(details)) => live_tables::waits(words, details),
         Some(Err(error)) => vec![live_tables::without_details(words, error)],
     };
-    let warnings = run.warnings.iter().chain([&run.failure_warning]);
+    let warnings = run.warnings.iter().chain(run.cautions());
     for line in warnings.flat_map(|warning| warning.lines()) {
         if !waits.iter().any(|wait| wait.contains(line)) {
             waits.push(line.to_owned());

@@ -127,6 +127,7 @@ impl Run {
             pause: self.record.pause.clone(),
             stuck,
             waits: Vec::new(),
+            longest_cut_ms: self.lengths.longest_cut_ms().filter(|_| !self.is_over()),
             budget_hold_reported: self.budget_hold_reported && !self.is_over(),
             problem_count: totals.problems_n,
             passed_count: totals.passed_n,

@@ -30,7 +30,7 @@ pub(crate) struct JobDemand<'a> {
     /// Whether workers might hold evaluations that this job can displace.
     pub(crate) yields: bool,
     pub(crate) needs: JobRequirements<'a>,
-    /// Expected duration.
+    /// The time that the worker must have left.
     pub(crate) length_ms: u64,
     pub(crate) test_set: Option<Digest>,
     /// The workers on which the job has failed.

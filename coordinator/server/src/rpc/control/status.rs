@@ -3,6 +3,7 @@
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
 use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView};
+use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::names::alternatives;
 use roundhouse_proto::token_limit::LIMIT_BEYOND_CREDIT;
@@ -73,7 +74,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         started_unix_s: view.spec.started.unix_us.div_euclid(1_000_000),
         unwritten: String::new(),
         failure_warning: String::new(),
-        time_limit_warning: String::new(),
+        time_limit_warning: view.longest_cut_ms.map(time_limit_warning).unwrap_or_default(),
         caveats: Vec::new(),
         subdirectory: None,
         limits_changed: false,
@@ -153,6 +154,17 @@ pub(super) fn unsaved_warning(cause: &str) -> String {
     let cause = one_line(cause, MESSAGE_CHARS_MAX);
     Diagnostic::new(format!("the coordinator cannot save its state: {cause}"))
         .hint("no results are lost, and the run continues once that is fixed")
+        .to_string()
+}
+
+/// Says why calls are cut. The longest of them had taken `longest_ms`.
+fn time_limit_warning(longest_ms: u64) -> String {
+    let length = counted(longest_ms.div_ceil(60_000), "minute");
+    let why = format!(
+        "calls were cut after up to {length} because their workers reached their time limits, and are paid again"
+    );
+    Diagnostic::new(why)
+        .hint("start generation workers with a `--time-limit` that is several times as long as a call")
         .to_string()
 }
 
