@@ -64,6 +64,7 @@ services:
     working_dir: /methods
     environment:
       <<: *client
+      ROUNDHOUSE_STOP_TIMEOUT: ${GEN_STOP:-1h}
       OPENAI_API_KEY:
       OPENAI_BASE_URL:
       OPENAI_CUSTOM_HEADERS:
@@ -86,7 +87,8 @@ services:
       interval: 10s
       timeout: 5s
       start_period: 60s
-    stop_grace_period: ${GEN_STOP:-2m}
+    # The worker gets ten more seconds to return its jobs.
+    stop_grace_period: ${GEN_STOP:-1h}10s
 
   eval:
     <<: *service

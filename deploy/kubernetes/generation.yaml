@@ -14,9 +14,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # On SIGTERM a worker finishes its jobs and exits. After this time it is killed: other workers continue its jobs, and
-      # only the model calls in progress are lost.
-      terminationGracePeriodSeconds: 900
+      # On SIGTERM a worker waits for its calls, and returns its jobs. After this time it is killed.
+      terminationGracePeriodSeconds: 3610
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -31,7 +30,7 @@ spec:
             - {name: ROUNDHOUSE_ACCESS, value: /run/access/worker.access}
             - {name: ROUNDHOUSE_METRICS, value: "0.0.0.0:9717"}
             # Shorter than `terminationGracePeriodSeconds`, so that the worker has time to return its jobs.
-            - {name: ROUNDHOUSE_STOP_TIMEOUT, value: 890s}
+            - {name: ROUNDHOUSE_STOP_TIMEOUT, value: 1h}
           # OPENAI_API_KEY, OPENAI_BASE_URL, or the same for DEEPSEEK or ANTHROPIC.
           envFrom:
             - secretRef: {name: model}

@@ -15,7 +15,7 @@
 #SBATCH --cpus-per-task=8
 #SBATCH --mem=12G
 # Slurm sends SIGTERM this many seconds before the allocation ends, or up to a minute earlier. The worker then finishes
-# its jobs and accepts no new ones. `B:` keeps the signal from reaching the programs in the sandbox.
+# what it can, and accepts no new jobs. `B:` keeps the signal from reaching the programs in the sandbox.
 #SBATCH --signal=B:TERM@60
 ##SBATCH --partition=NAME
 ##SBATCH --account=NAME

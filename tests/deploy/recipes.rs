@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use roundhouse_tests::{ProcessOutput, TestDir, workspace};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, workspace};
 
 /// The documented variables that the manual's Docker function leaves out. Most of them name a path on the host.
 const WITHHELD: [&str; 12] = [
@@ -102,4 +102,21 @@ fn no_recipe_pulls_our_images_by_default() {
         }
     }
     assert!(image_count >= 10, "found only {image_count} images");
+}
+
+#[test]
+fn generation_workers_get_an_hour_for_their_calls() {
+    let compose = read("deploy/docker-compose.yml");
+    assert_has(&compose, "ROUNDHOUSE_STOP_TIMEOUT: ${GEN_STOP:-1h}\n");
+    assert_has(&compose, "stop_grace_period: ${GEN_STOP:-1h}10s\n");
+
+    let unit = read("deploy/systemd/roundhouse-generation.service");
+    assert_has(&unit, "\nEnvironment=ROUNDHOUSE_STOP_TIMEOUT=1h\n");
+    assert_has(&unit, "\nTimeoutStopSec=3610s\n");
+    // By default, systemd would also send SIGTERM to the processes of external methods.
+    assert_has(&unit, "\nKillMode=mixed\n");
+
+    let deployment = read("deploy/kubernetes/generation.yaml");
+    assert_has(&deployment, "{name: ROUNDHOUSE_STOP_TIMEOUT, value: 1h}");
+    assert_has(&deployment, "terminationGracePeriodSeconds: 3610\n");
 }

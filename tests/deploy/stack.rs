@@ -33,7 +33,7 @@ def solve(problem: Problem):
 /// The file `steps.py` beside it.
 const METHOD_MODULE: &str = "def finish(answer): return answer\n";
 
-/// Timeout for a command. It is longer than the services' grace periods.
+/// Timeout for a command. It is longer than the services take to stop, since the tests make no long calls.
 const COMMAND_WITHIN: Duration = Duration::from_secs(180);
 /// Timeout for building the images from prebuilt binaries.
 const BUILD_WITHIN: Duration = Duration::from_secs(300);

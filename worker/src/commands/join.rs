@@ -49,8 +49,8 @@ const GRANTS_MAX: usize = 8_192;
 const SERVER_LOG: &str = "server.log";
 /// The exit code when the worker exits with unacknowledged messages.
 const EXIT_UNDELIVERED: u8 = 3;
-/// How long a stopping worker waits for model calls and running programs. This is shorter than the grace period in
-/// `deploy/docker-compose.yml`.
+/// How long a stopping worker waits for model calls and running programs. The recipes in `deploy/` give it an hour
+/// instead.
 const STOP_TIMEOUT_GEN: Duration = Duration::from_secs(110);
 /// How long a stopping worker that makes no model calls waits for running programs.
 const STOP_TIMEOUT_EVAL: Duration = Duration::from_secs(50);
