@@ -250,7 +250,7 @@ fn check_of_the_model_starts_a_worker() {
     let _allocator = slurm.start(&lab.fleet, "gen", &flags);
 
     let comparison = "--method shared/mine.py:solve --limit 1 --against-sampling --baseline-samples 2";
-    lab.expect(comparison, "scores 0.0 %", "bbcpw");
+    lab.expect(comparison, "scores 0.0 %", "bbccpw");
     wait_until("the idle worker has left", || {
         slurm.states().iter().all(|state| state != "RUNNING")
     });

@@ -99,7 +99,7 @@ fn watching_and_repeating_cause_no_call() {
     assert_has(&repeated, "is already complete, and makes no call");
     assert!(!repeated.contains("the run makes"), "{repeated}");
     study.fleet.wait_for_rest();
-    assert_eq!((study.calls(), study.checks()), (ALL_CALLS, 3));
+    assert_eq!((study.calls(), study.checks()), (ALL_CALLS, 4));
 }
 
 #[test]

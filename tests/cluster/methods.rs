@@ -162,7 +162,7 @@ fn edits_are_measured_and_the_result_needs_no_worker() {
     let mut lab = Lab::start();
     let worker = lab.join("one", "quickly", &[]);
     let small = format!("{COMPARISON} --limit 1");
-    lab.expect(&small, "mine scores 0.0 %", "bbcpw");
+    lab.expect(&small, "mine scores 0.0 %", "bbccpw");
 
     lab.install("one", "carefully");
     lab.expect(&format!("{small} --dry-run"), "`wording.py` changed", "");
@@ -235,7 +235,7 @@ fn another_model_gets_no_earlier_answers() {
     let mut lab = Lab::start();
     lab.join("one", "quickly", &[]);
     let comparison = format!("{COMPARISON} --limit 1");
-    lab.expect(&comparison, "mine scores 0.0 %", "bbcpw");
+    lab.expect(&comparison, "mine scores 0.0 %", "bbccpw");
 
     lab.has_new_model.store(true, Ordering::SeqCst);
     lab.install("one", "carefully");
@@ -257,7 +257,7 @@ fn another_model_gets_no_later_stage() {
     lab.expect(
         &format!("{comparison} 3"),
         "Retrying costs less even at k = 3",
-        "bbbcpw",
+        "bbbccpw",
     );
 
     lab.has_new_model.store(true, Ordering::SeqCst);
@@ -295,7 +295,7 @@ fn variants_of_a_comparison_share_replies_without_a_client() {
         0,
     );
     lab.fleet.wait_for_rest();
-    assert_eq!(lab.take_calls(), "bbccpw");
+    assert_eq!(lab.take_calls(), "bbcccpw");
     assert_eq!(lab.command("fetch e", 0).matches("scores 100.0 %").count(), 2);
 
     // The comparison was stored with the first run.

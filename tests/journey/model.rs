@@ -28,6 +28,8 @@ pub(super) struct Account {
     pub(super) cut_off: Bill,
     /// The checks that it has answered.
     pub(super) checks: usize,
+    /// The puzzles that have followed the greetings of those checks.
+    pub(super) puzzles: usize,
     /// The bodies of the vendor's refusals.
     pub(super) refusals: Vec<String>,
     /// The calls that it has left without an answer.
@@ -91,7 +93,11 @@ impl Account {
         }
 
         if request.is_check() && request.messages().len() == 1 {
-            self.checks += 1;
+            if request.is_puzzle() {
+                self.puzzles += 1;
+            } else {
+                self.checks += 1;
+            }
             let tokens = reasoning_tokens.and(Some(CHECK_REASONING_TOKENS));
             return vendor.answer(request, after_reasoning(Reply::text("Hello!"), tokens));
         }

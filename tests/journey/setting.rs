@@ -173,6 +173,9 @@ impl Setting {
             checks <= step.checks_max + self.extra_checks,
             "{checks} checks {context}"
         );
+        let puzzles = after.puzzles - before.puzzles;
+        assert!(puzzles <= checks.min(1), "{puzzles} puzzles {context}");
+
         for part in step.says.iter().chain(self.says) {
             assert!(console.text.contains(part), "no `{part}` {context}");
         }

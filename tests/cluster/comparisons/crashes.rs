@@ -86,6 +86,6 @@ fn standby_finishes_the_comparison_on_its_own_host() {
     postgres.sql(EXPIRE);
     second.wait_for_output(ACTIVE, 1);
 
-    assert_eq!((study.finish(), study.checks()), (ALL_CALLS, 3));
+    assert_eq!((study.finish(), study.checks()), (ALL_CALLS, 4));
     assert_eq!(study.fetch(), study.local_conclusion());
 }

@@ -69,7 +69,7 @@ fn driving_client_gets_no_second_driver() {
     study.submit("", 0);
     assert_eq!(
         (study.finish(), study.checks(), study.fleet.runs().len()),
-        (ALL_CALLS, 3, 4)
+        (ALL_CALLS, 4, 4)
     );
     assert_has(&output, &study.fetch());
 }

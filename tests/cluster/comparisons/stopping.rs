@@ -21,7 +21,7 @@ fn pausing_or_cancelling_a_finished_run_stops_the_stages() {
 
     study.command(&format!("pause {method}"), 0);
     assert_has(&study.submit("", 0), "is paused");
-    assert_eq!((study.finish(), study.checks()), (BEFORE_STAGES, 1));
+    assert_eq!((study.finish(), study.checks()), (BEFORE_STAGES, 2));
 
     study.allow(BEFORE_STAGES);
     study.command(&format!("resume {method}"), 0);

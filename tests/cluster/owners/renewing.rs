@@ -75,8 +75,8 @@ fn new_measures_an_unseen_edit_and_keeps_the_baseline() {
         let conclusion = done(&fleet, "anna", &format!("{command}{flag}")).stdout;
         assert_has(&conclusion, "mine scores 100.0 %");
         assert_has(&conclusion, "tried 1 other");
-        // The first call checks for reasoning. The last two check the model, and measure the method.
-        assert_eq!(server.requests().len(), 1 + 1 + 2 + 2);
+        // The first two calls check for reasoning. The last two check the model, and measure the method.
+        assert_eq!(server.requests().len(), 2 + 1 + 2 + 2);
     }
 
     let table = fleet
