@@ -50,10 +50,6 @@ impl TokenCounts {
             return None;
         }
 
-        let input = input.unwrap_or(0);
-        let beyond_prompt = count("/total_tokens").map_or(0, |total| total.saturating_sub(input));
-        let output = completion.unwrap_or(0).max(beyond_prompt);
-
         let cached = first(&[
             "/prompt_tokens_details/cached_tokens",
             "/input_tokens_details/cached_tokens",
@@ -67,6 +63,18 @@ impl TokenCounts {
             "/output_tokens_details/thinking_tokens",
             "/reasoning_tokens",
         ]);
+
+        let mut input = input.unwrap_or(0);
+        let total = count("/total_tokens").unwrap_or(0);
+        let beyond_parts = total.saturating_sub(input + completion.unwrap_or(0));
+
+        // Some gateways leave the cache's tokens out of `prompt_tokens`, but not out of the total.
+        let in_cache = cached.unwrap_or(0) + cache_write.unwrap_or(0);
+        if beyond_parts == in_cache || (input < in_cache && in_cache < beyond_parts) {
+            input += in_cache;
+        }
+
+        let output = completion.unwrap_or(0).max(total.saturating_sub(input));
         let cached_input = cached.unwrap_or(0).min(input);
 
         let usage = Usage {
@@ -87,19 +95,18 @@ impl TokenCounts {
 impl ServerAnswer {
     /// Counts the excess of the total as reasoning, if it is large. Gemini reports its thinking only in that way.
     ///
-    /// A gateway may put cached input there instead. So whatever the count of the prompt may lack proves nothing.
+    /// A gateway may put cached input there instead, without naming it. So whatever the count of the prompt may lack proves nothing.
     /// `prompt_estimate` is the worker's own count, which is too low for code and numbers.
     pub(in crate::llm::remote) fn find_reasoning_in_total(&mut self, prompt_estimate: u64) {
         let Some(usage) = &mut self.usage else {
             return;
         };
 
-        let is_cache_apart = usage.input > 0 && usage.cached_input + usage.cache_write == usage.input;
         let uncounted_prompt = (prompt_estimate * 3 / 2).saturating_sub(usage.input);
         let unexplained = self.excess_tokens.saturating_sub(uncounted_prompt);
         let shown = usage.output - self.excess_tokens;
 
-        if !is_cache_apart && unexplained >= EXCESS_MIN.max(shown / 4) {
+        if unexplained >= EXCESS_MIN.max(shown / 4) {
             usage.reasoning = std::mem::take(&mut self.excess_tokens);
         }
     }

@@ -242,10 +242,24 @@ fn only_a_large_unexplained_excess_is_reasoning() {
             "{counts}"
         );
     }
+}
 
-    // A gateway has cached a long prompt of its own, and counts it apart.
-    let counts = json!({"prompt_tokens": 1_200, "completion_tokens": 20, "total_tokens": 9_220, "cached_tokens": 8_000});
-    assert_eq!(counted(&counts).usage.unwrap().reasoning, 0);
+#[test]
+fn cache_that_only_the_total_includes_is_input() {
+    for (prompt, cached, thought) in [(368, 10_536, 0), (1_200, 1_024, 0), (368, 10_536, 900)] {
+        let counts = json!({
+            "prompt_tokens": prompt, "completion_tokens": 50, "cache_read_input_tokens": cached,
+            "total_tokens": prompt + cached + 50 + thought,
+        });
+        let expected = Usage {
+            input: prompt + cached,
+            cached_input: cached,
+            cache_write: 0,
+            output: 50 + thought,
+            reasoning: thought,
+        };
+        assert_eq!(counted(&counts).usage, Some(expected), "{counts}");
+    }
 }
 
 #[test]
