@@ -309,6 +309,9 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
                 "add credit, then resume the run with `{resume}`; or start a new run with a lower `--max-tokens`"
             )
         }
+        StallReason::NoKey { reason, .. } if reason.starts_with("402 ") => {
+            format!("add credit, then resume the run with `{resume}`; the answers so far are kept")
+        }
         StallReason::NoKey { .. } => key_hints::for_paused_run(servers, resume),
         StallReason::NoAnswer {
             needed_api: Some(api),

@@ -1,4 +1,4 @@
-//! Fits a raised token limit to an account whose quota or credit counts the whole limit, as at Azure and OpenRouter.
+//! Fits a raised token limit to an account whose quota or credit counts the whole limit, as at Azure, OpenRouter and new-api.
 //!
 //! The limit of `--max-tokens` is never lowered here. Nor does a refusal without a number lower one that the server has
 //! accepted before, because a score must depend neither on the load nor on a balance that runs out.

@@ -20,6 +20,8 @@ const PROMPT_ALONE: [&str; 3] = [
 ];
 /// An unknown refusal with one of these words may be about the token limit.
 const SIZE_WORDS: [&str; 5] = ["token", "context", "length", "too large", "too long"];
+/// The words with which OpenRouter and new-api say that the credit does not cover a request's highest cost.
+const CREDIT_FOR_LIMIT: [&str; 4] = ["max_tokens", "can only afford", "need quota", "预扣费"];
 /// The percentages of a prompt's estimated size that are reserved for it, in turn. Code and numbers have short tokens.
 const PROMPT_PERCENTS: [u64; 2] = [150, 400];
 /// The tokens that are reserved for the chat template.
@@ -106,13 +108,15 @@ impl ServerRefusal {
 
     /// Whether the account lacks credit, which may suffice for a request with a lower limit.
     pub(in crate::llm::remote) fn is_lack_of_credit(&self) -> bool {
-        self.status == Some(402) && self.meaning() == RefusalKind::KeyRefused
+        // The gateways one-api and new-api send the status 403, with a code such as `insufficient_user_quota`.
+        let names_quota = self.status == Some(403) && self.codes.iter().any(|code| code.contains("quota"));
+        (self.status == Some(402) || names_quota) && self.meaning() == RefusalKind::KeyRefused
     }
 
     /// Whether the server says that the request's limit is too dear for the account's credit.
     pub(in crate::llm::remote) fn blames_limit_for_credit(&self) -> bool {
         let has_code = self.codes.iter().any(|code| code == "weight_exceeds_budget");
-        let names_limit = self.message.contains("max_tokens") || self.affordable_tokens().is_some();
+        let names_limit = CREDIT_FOR_LIMIT.iter().any(|words| self.message.contains(words));
         self.is_lack_of_credit() && (has_code || names_limit)
     }
 

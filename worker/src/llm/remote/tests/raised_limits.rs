@@ -129,6 +129,21 @@ async fn credit_lowers_the_limit_no_further_than_the_former_one() {
 }
 
 #[tokio::test]
+async fn gateways_hold_on_the_credit_lowers_the_limit() {
+    let server = allowing(20_000, || {
+        let message = "token quota is not enough, token remain quota: $0.20, need quota: $1.31";
+        ScriptedResponse::refusal(403, "pre_consume_token_quota_failed", message)
+    });
+    let client = model(&server.url(), call_options());
+
+    client.call(&raised_from(LOW)).await.unwrap();
+    assert_eq!(limits_sent(&server), [HIGH, 65_536, FORMER, 16_384]);
+
+    let error = client.call(&raised_from(FORMER)).await.unwrap_err();
+    assert!(error.to_string().contains("limit of 32,768 tokens"), "{error}");
+}
+
+#[tokio::test]
 async fn credit_that_runs_out_never_lowers_an_accepted_limit() {
     let no_credit = ScriptedResponse::refusal(402, "402", "Insufficient Balance");
     let server = ModelServer::in_sequence([ScriptedResponse::text("yes"), no_credit]);
