@@ -21,6 +21,11 @@ impl RemarkForm {
         "an answer has more tokens than its limit allows; the server may leave reasoning out of `max_tokens`",
         "",
     );
+    /// The subject is empty.
+    pub const SECOND_LIMIT: Self = Self(
+        "calls now have `max_completion_tokens` too, so their token limit may cut the reasoning off",
+        "",
+    );
     /// The subject is the size of Ollama's context, which the call's prompt and answer have exceeded.
     pub const OUTGROWN_CONTEXT: Self = Self("an answer has outgrown Ollama's context of ", " tokens");
     /// The subject is a raised limit that Ollama's context is not known to have room for.

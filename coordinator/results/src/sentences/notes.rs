@@ -28,6 +28,7 @@ words! {
         and " 和 " " and ",
         raised_limit "模型的推理被截断, 因此该调用已重发, 之后的调用最多可用 {} 个 token; 要自己设定上限, 请使用 `--max-tokens`" "the model's reasoning was cut off, so that call is repeated, and its calls now get up to {} tokens; to choose the limit yourself, use `--max-tokens`",
         exceeded_limit "有回答的 token 数超出了上限; 服务器可能没有把推理计入 `max_tokens`" "an answer has more tokens than its limit allows; the server may leave reasoning out of `max_tokens`",
+        second_limit "之后的调用还会带上 `max_completion_tokens`, 因此 token 上限可能会截断推理" "calls now have `max_completion_tokens` too, so their token limit may cut the reasoning off",
         outgrown_context "有回答超出了 Ollama 的上下文 ({} 个 token)" "an answer has outgrown Ollama's context of {} tokens",
         small_context "Ollama 的上下文可能容纳不下 {} 个 token 的回答, 而上下文一旦用满, 模型就会丢失题目; 请提高 `OLLAMA_CONTEXT_LENGTH`, 或设置一个放得下的 `--max-tokens`" "Ollama's context may be too small for answers of {} tokens, and the model loses its prompt once the context is full; raise `OLLAMA_CONTEXT_LENGTH`, or set a `--max-tokens` that fits",
         answering_model "请求的是 `{}`, 服务器用 `{}` 作答" "the server answers `{}` with `{}`",
@@ -54,6 +55,7 @@ impl NoteTexts {
         for (form, template) in [
             (RemarkForm::RAISED_LIMIT, self.raised_limit),
             (RemarkForm::EXCEEDED_LIMIT, self.exceeded_limit),
+            (RemarkForm::SECOND_LIMIT, self.second_limit),
             (RemarkForm::OUTGROWN_CONTEXT, self.outgrown_context),
             (RemarkForm::SMALL_CONTEXT, self.small_context),
         ] {

@@ -27,7 +27,7 @@ words! {
         exceeded_limit "token 上限没有生效: {} 个样本 (共 {} 个) 的回答超出了上限, 最长的有 {} 个 token" "the token limit did not hold: {} of {} samples have a longer answer, with up to {} tokens",
         exceeded_limit_hint "服务器可能没有把推理计入 `max_tokens`; 要从第一次调用起就限制推理, 请用服务商自己的参数, 例如 `--model-option thinking_budget=N`" "the server may leave reasoning out of `max_tokens`; to limit it from the first call on, use the vendor's own option, such as `--model-option thinking_budget=N`",
         outgrown_context "得分可能偏低: {} 个样本 (共 {} 个) 未通过, 且其回答超出了 Ollama 的上下文, 模型因此丢失了题目" "the score may be too low: {} of {} samples did not pass after an answer outgrew Ollama's context, so that the model lost its prompt",
-        outgrown_context_hint "请提高 `OLLAMA_CONTEXT_LENGTH`, 或把 `--max-tokens` 设为与提示词合计不超过上下文的值" "raise `OLLAMA_CONTEXT_LENGTH`, or set a `--max-tokens` that fits into the context beside the prompt",
+        outgrown_context_hint "请把 `--max-tokens` 设为与提示词合计不超过上下文的值; 或提高 `OLLAMA_CONTEXT_LENGTH`, 此时如果用了 `--name` 或 `--answers`, 请换成新的, 以免沿用旧的回答" "set a `--max-tokens` that fits into the context beside the prompt; or raise `OLLAMA_CONTEXT_LENGTH`, and then change any `--name` and `--answers`, so that no stored answer is reused",
         failed_imports "得分可能偏低: {} 个样本 (共 {} 个) 因无法导入库而失败" "the score may be too low: {} of {} samples failed to import a library",
         no_program "得分可能偏低: {} 个样本 (共 {} 个) 没有程序, 计为失败" "the score may be too low: {} of {} samples have no program and count as failed",
         no_program_hint "查看这些样本的回答; 回答为空时, 请检查服务器的聊天模板和推理解析器" "read those samples' answers; empty ones point to the server's chat template or reasoning parser",

@@ -3,9 +3,9 @@
 
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder};
-use roundhouse_proto::ApiFormat;
 use roundhouse_proto::token_limit::limit_in;
 use roundhouse_proto::wire::PARAMETERS_MAX_BYTES;
+use roundhouse_proto::{ApiFormat, RemarkForm};
 use serde_json::Value;
 
 use super::adaptation::{FEW_STOPS, OptionalParameter, RequestAdaptation};
@@ -269,6 +269,13 @@ impl<'a> ModelRequest<'a> {
             && !self.depends_on(OptionalParameter::Seed)
         {
             remarks.push(format!("`seed` is left out: the API `{}` has none", self.api()));
+        }
+
+        if self.second_limit.is_some()
+            && self.sends(OptionalParameter::SecondLimit)
+            && self.depends_on(OptionalParameter::SecondLimit)
+        {
+            remarks.push(RemarkForm::SECOND_LIMIT.about(""));
         }
 
         let wanted = self.call.sampling.max_tokens;
