@@ -125,6 +125,7 @@ pub(crate) fn event(event: &Event) -> String {
         | Event::ServersHeard { .. }
         | Event::SessionsLimited { .. }
         | Event::ReservedElsewhere { .. }
+        | Event::OverlongAnswerElsewhere { .. }
         | Event::PauseRequested { .. }
         | Event::ResumeRequested { .. }
         | Event::PriorityRequested { .. }

@@ -309,6 +309,7 @@ impl Coordinator {
             Event::LimitsRequested { run, limits } => self.limits_requested(now, run, limits, effects),
             Event::SessionsLimited { run, sessions_max } => self.sessions_limited(run, sessions_max),
             Event::ReservedElsewhere { run, reserved } => self.reserved_elsewhere(run, reserved),
+            Event::OverlongAnswerElsewhere { run, tokens } => self.note_overlong_answer(run, tokens),
             Event::DrainRequested { worker, deadline_ms } => {
                 self.drain_requested(now, worker, deadline_ms, effects);
             }

@@ -95,6 +95,8 @@ pub enum Event {
     /// The run shares its budget with the runs of other coordinators, whose calls have reserved this much of it. The
     /// amount is not stored.
     ReservedElsewhere { run: RunId, reserved: Spending },
+    /// One of those runs has an answer of this many tokens that has exceeded its limit. That is not stored either.
+    OverlongAnswerElsewhere { run: RunId, tokens: u64 },
     /// The operator drains a worker, which then gets no new jobs and exits once it is idle. The request stays in the
     /// store until the worker sends its goodbye message. Ignored for an unknown worker.
     DrainRequested {

@@ -6,10 +6,11 @@ use super::*;
 
 const EXCEEDED: &str = "the token limit did not hold";
 
-/// A model with one generation slot, which `run` or `submit` measures.
+/// A model that `run` or `submit` measures.
 struct Bench {
     server: ModelServer,
     place: Place,
+    slots: u32,
 }
 
 enum Place {
@@ -18,8 +19,12 @@ enum Place {
 }
 
 impl Bench {
-    /// Runs the test with `run`, and then with `submit`.
+    /// Runs the test with `run`, and then with `submit`, each with one generation slot.
     fn in_both_places(model: fn(&Request) -> ScriptedResponse, test: impl Fn(&Self)) {
+        Self::with_slots(1, model, test);
+    }
+
+    fn with_slots(slots: u32, model: fn(&Request) -> ScriptedResponse, test: impl Fn(&Self)) {
         let start_server = || {
             let server = ModelServer::start(model);
             server.set_model_entries(&[
@@ -34,6 +39,7 @@ impl Bench {
         test(&Self {
             server: start_server(),
             place: Place::Local(dir),
+            slots,
         });
 
         let server = start_server();
@@ -41,29 +47,33 @@ impl Bench {
         write_inputs(&fleet.place);
         let url = server.url();
         let worker = format!(
-            "--role gen,eval --slots 1 --languages python3 --method mine.py:solve --endpoint lab={url}"
+            "--role gen,eval --slots {slots} --languages python3 --method mine.py:solve --endpoint lab={url}"
         );
         fleet.join(&worker.split(' ').collect::<Vec<_>>(), &[]);
         test(&Self {
             server,
             place: Place::Fleet(Box::new(fleet)),
+            slots,
         });
     }
 
     fn measure(&self, flags: &str) -> String {
-        let ran = match &self.place {
+        output_of(self.command(flags), 0)
+    }
+
+    fn command(&self, flags: &str) -> ProcessOutput {
+        match &self.place {
             Place::Local(dir) => {
-                let url = self.server.url();
+                let (url, slots) = (self.server.url(), self.slots);
                 dir.shell(&format!(
-                    "coordinator run {FLAGS} --workers 1 --base-url {url} {flags}"
+                    "coordinator run {FLAGS} --workers {slots} --base-url {url} {flags}"
                 ))
             }
             Place::Fleet(fleet) => {
                 let command = format!("submit {FLAGS} --wait {flags}");
-                fleet.client(&command.split(' ').collect::<Vec<_>>())
+                fleet.client(&command.split_whitespace().collect::<Vec<_>>())
             }
-        };
-        output_of(ran, 0)
+        }
     }
 
     /// Returns the `max_completion_tokens` of each sample's request. All of them must have `max_tokens`.
@@ -119,6 +129,7 @@ fn exceeded_limit_is_enforced_and_is_a_caveat() {
             &output,
             &format!("{EXCEEDED}: 1 of 3 samples have a longer answer, with up to 20,010 tokens"),
         );
+        assert_has(&output, "note: calls now have `max_completion_tokens` too");
         assert_eq!(bench.second_limits(), [None, Some(8_192), Some(8_192)]);
     });
 }
@@ -143,6 +154,21 @@ fn comparison_never_changes_its_requests() {
         assert_has(&output, EXCEEDED);
         assert_eq!(bench.second_limits(), [None, Some(8_000), None, None, None]);
     });
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn baseline_reserves_by_the_answers_of_its_method() {
+    let comparison =
+        "--limit 1 --method mine.py:solve --against-sampling --baseline-samples 8 --max-tokens 2000";
+
+    // With `--staged`, the method's run has ended before the baseline's begins.
+    for flags in ["", "--staged"] {
+        Bench::with_slots(8, dashscope, |bench| {
+            bench.command(&format!("{comparison} --budget-tokens 70000 {flags}"));
+            assert_eq!(limits_sent(&bench.server).len(), 4, "{flags}");
+        });
+    }
 }
 
 #[test]
@@ -251,6 +277,15 @@ fn credit_below_the_users_limit_names_the_flag() {
     );
     assert_has(&output, "start a new run with a lower `--max-tokens`");
     assert!(!output.contains("fix the key"), "{output}");
+}
+
+#[test]
+fn empty_balance_does_not_blame_the_key() {
+    let lab = Lab::new(|_| ScriptedResponse::refusal(402, "invalid_request_error", "Insufficient Balance"));
+
+    let output = lab.run("--method direct --api-key-file key", 3);
+    assert_has(&output, "hint: add credit, then resume the run");
+    assert!(!output.contains("--max-tokens"), "{output}");
 }
 
 /// Thinks about anything but a greeting. Neither its answers nor its counts name the reasoning.

@@ -60,6 +60,7 @@ impl World {
             | Event::ServersHeard { .. }
             | Event::SessionsLimited { .. }
             | Event::ReservedElsewhere { .. }
+            | Event::OverlongAnswerElsewhere { .. }
             | Event::PauseRequested { .. }
             | Event::ResumeRequested { .. }
             | Event::PriorityRequested { .. }

@@ -91,6 +91,7 @@ impl Coordinator {
             return self.check_call_wanted(now, worker, link, lease, wanted);
         };
         self.stop_if_unexpectedly_dear(&job, effects);
+        self.note_overlong_answer(job.run, self.overlong_tokens(job.run));
         let Some(run) = self.runs.get(&job.run) else {
             return;
         };

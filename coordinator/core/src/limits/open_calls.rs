@@ -100,6 +100,10 @@ impl OpenCalls {
         self.overlong_tokens = self.overlong_tokens.max(tokens);
     }
 
+    pub(crate) fn overlong_tokens(&self) -> u64 {
+        self.overlong_tokens
+    }
+
     pub(super) fn progress(&mut self, session: JobId, id: CallId, answer_tokens: u64) {
         let mut calls = self.sessions.get_mut(&session).into_iter().flatten();
         if let Some(call) = calls.find(|call| call.id == id) {

@@ -25,6 +25,8 @@ pub struct RunLoad {
     pub reserved: Spending,
     /// What its waiting calls would add to that.
     pub wanted: Spending,
+    /// See [`Coordinator::overlong_tokens`].
+    pub overlong_tokens: u64,
 }
 
 impl Coordinator {
@@ -51,6 +53,7 @@ impl Coordinator {
             spent: run.spent(),
             reserved,
             wanted,
+            overlong_tokens: run.open_calls.overlong_tokens(),
         })
     }
 

@@ -67,6 +67,21 @@ impl Coordinator {
         self.group_members(run).len()
     }
 
+    /// Returns the tokens of the longest answer that has exceeded its limit in a run or its group, or 0.
+    pub fn overlong_tokens(&self, id: RunId) -> u64 {
+        let runs = self.group_members(id).into_iter().chain(self.runs.get(&id));
+        runs.map(|run| run.open_calls.overlong_tokens())
+            .max()
+            .unwrap_or(0)
+    }
+
+    /// Makes a run reserve for answers of `tokens`, whatever their limit.
+    pub(crate) fn note_overlong_answer(&mut self, id: RunId, tokens: u64) {
+        if let Some(run) = self.runs.get_mut(&id) {
+            run.open_calls.note_overlong_answer(tokens);
+        }
+    }
+
     /// Sets the given units of the limit of a run's group. A run that has reached its budget keeps that, so that raising
     /// the limit wakes only the runs that a command continues.
     pub(crate) fn set_shared_budget(

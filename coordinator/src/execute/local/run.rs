@@ -66,6 +66,8 @@ pub(crate) struct ExperimentPart {
     pub(crate) approval: Approval,
     /// Which errors are retried if the run is resumed.
     pub(crate) retry_scope: RetryScope,
+    /// The tokens of the longest answer that has exceeded its limit in the experiment so far, or 0.
+    pub(crate) overlong_tokens: u64,
     /// Whether the command has no other run.
     pub(crate) is_only_run: bool,
     /// Set if other runs may overlap with it.

@@ -54,6 +54,7 @@ pub(crate) struct CoreLimiter<'a> {
     sessions_max: Option<usize>,
     budget: RunBudget,
     reserved_elsewhere: Spending,
+    overlong_tokens: u64,
 }
 
 impl SharedMachine {
@@ -101,6 +102,11 @@ impl RunShare {
         self.machine.allocation.borrow().budget_of(self.run)
     }
 
+    /// See [`Allocation::overlong_tokens`].
+    pub(crate) fn overlong_tokens(&self) -> u64 {
+        self.machine.allocation.borrow().overlong_tokens
+    }
+
     fn reserved_elsewhere(&self) -> Spending {
         self.machine.allocation.borrow().reserved_by_others(self.run)
     }
@@ -132,6 +138,7 @@ impl<'a> CoreLimiter<'a> {
             sessions_max: None,
             budget: RunBudget::default(),
             reserved_elsewhere: Spending::default(),
+            overlong_tokens: 0,
         };
         limiter.send_limits().await;
         limiter
@@ -194,6 +201,14 @@ impl<'a> CoreLimiter<'a> {
         if reserved != self.reserved_elsewhere {
             self.core.send(Event::ReservedElsewhere { run, reserved }).await;
             self.reserved_elsewhere = reserved;
+        }
+
+        let tokens = self.share.overlong_tokens();
+        if tokens != self.overlong_tokens {
+            self.core
+                .send(Event::OverlongAnswerElsewhere { run, tokens })
+                .await;
+            self.overlong_tokens = tokens;
         }
 
         if self.sessions_max != Some(sessions_max) {

@@ -282,9 +282,15 @@ impl LocalBackEnd<'_> {
     ) -> anyhow::Result<RunTask> {
         let PlannedLocalRun { step, setup, .. } = run;
         let dir = &self.experiment.dir;
-        let remaining = match &share {
-            Some(share) => share.budget(),
-            None => self.budget.left_for(run)?,
+        let (remaining, overlong_tokens) = match &share {
+            Some(share) => (share.budget(), share.overlong_tokens()),
+            None => {
+                let allocation = self.budget.allocate()?;
+                (
+                    allocation.budget_for(&overlap::demand_of(run)),
+                    allocation.overlong_tokens,
+                )
+            }
         };
         let server = self.server.switch_to(&run.request)?;
 
@@ -301,6 +307,7 @@ impl LocalBackEnd<'_> {
             command: self.experiment.command.clone(),
             approval: self.approval,
             retry_scope,
+            overlong_tokens,
             is_only_run: !self.has_several_runs,
             share,
         };

@@ -23,6 +23,14 @@ pub(super) struct ExperimentBudget<'a> {
     prices: PriceTable,
 }
 
+/// What the runs in the directory have spent.
+#[derive(Default)]
+struct StoredSpending {
+    by_run: BTreeMap<String, Spending>,
+    /// The tokens of their longest answer that has exceeded its limit, or 0.
+    overlong_tokens: u64,
+}
+
 impl<'a> ExperimentBudget<'a> {
     pub(super) fn new(dir: &'a Path, runs: &[PlannedLocalRun]) -> anyhow::Result<Self> {
         Ok(Self {
@@ -31,11 +39,6 @@ impl<'a> ExperimentBudget<'a> {
             stopping: RunBudget::default(),
             prices: command_prices(runs)?,
         })
-    }
-
-    /// Returns the part of the budget that the other runs have not used.
-    pub(super) fn left_for(&self, run: &PlannedLocalRun) -> anyhow::Result<RunBudget> {
-        Ok(self.allocate()?.budget_for(&overlap::demand_of(run)))
     }
 
     /// Notes the limit that has stopped the run in `run_dir`, if one has.
@@ -48,26 +51,26 @@ impl<'a> ExperimentBudget<'a> {
 
     /// Divides the budget and the memory among the runs. No run may be open yet.
     pub(super) fn allocate(&self) -> anyhow::Result<Allocation> {
-        let spent = match self.given {
-            Some(_) => self.spent_by_run()?,
-            None => BTreeMap::new(),
+        let stored = match self.given {
+            Some(_) => self.read_spending()?,
+            None => StoredSpending::default(),
         };
-        Ok(Allocation::new(
-            self.given.unwrap_or_default(),
-            spent,
-            overlap::shared_memory_bytes(),
-        ))
+
+        let budget = self.given.unwrap_or_default();
+        let mut allocation = Allocation::new(budget, stored.by_run, overlap::shared_memory_bytes());
+        allocation.overlong_tokens = stored.overlong_tokens;
+        Ok(allocation)
     }
 
     /// Adds up what the runs have spent.
     pub(super) fn spent(&self) -> anyhow::Result<Spending> {
-        let by_run = self.spent_by_run()?;
+        let by_run = self.read_spending()?.by_run;
         Ok(by_run.into_values().fold(Spending::default(), Spending::plus))
     }
 
     /// Calls that had no price get the command's.
-    fn spent_by_run(&self) -> anyhow::Result<BTreeMap<String, Spending>> {
-        let mut by_run = BTreeMap::new();
+    fn read_spending(&self) -> anyhow::Result<StoredSpending> {
+        let mut stored = StoredSpending::default();
         for name in names_in(self.dir)? {
             let Some(status) = read_status(&self.dir.join(&name))? else {
                 continue;
@@ -80,9 +83,10 @@ impl<'a> ExperimentBudget<'a> {
                     None => self.warn_of_missing_price(&model),
                 }
             }
-            by_run.insert(name, spent);
+            stored.by_run.insert(name, spent);
+            stored.overlong_tokens = stored.overlong_tokens.max(status.overlong_tokens);
         }
-        Ok(by_run)
+        Ok(stored)
     }
 
     fn warn_of_missing_price(&self, model: &str) {

@@ -248,6 +248,13 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             let deferred = Event::JudgingDeferred { run: self.spec.run };
             server.events.send(deferred).await;
         }
+        if let Some(part) = self.run.part {
+            let overlong = Event::OverlongAnswerElsewhere {
+                run: self.spec.run,
+                tokens: part.overlong_tokens,
+            };
+            server.events.send(overlong).await;
+        }
         let limiter = match self.run.share() {
             Some(share) => Some(CoreLimiter::start(share, server.events.clone(), self.spec.run).await),
             None => None,

@@ -24,6 +24,8 @@ pub(crate) struct Allocation {
     spent: BTreeMap<String, Spending>,
     /// The memory that overlapping runs may take together.
     memory_bytes: u64,
+    /// The tokens of the longest answer that has exceeded its limit in any run, or 0. Every run reserves that much.
+    pub(crate) overlong_tokens: u64,
     runs: Vec<AllocatedRun>,
 }
 
@@ -82,6 +84,7 @@ impl Allocation {
             budget,
             spent,
             memory_bytes,
+            overlong_tokens: 0,
             runs: Vec::new(),
         }
     }
@@ -154,6 +157,7 @@ impl Allocation {
         run.load = load;
         run.reserved = sessions_max.min(load.open_sessions).max(load.held_sessions);
         self.spent.insert(run.demand.name.clone(), load.spent);
+        self.overlong_tokens = self.overlong_tokens.max(load.overlong_tokens);
 
         before != (run.phase, run.load, run.reserved)
     }

@@ -38,6 +38,8 @@ pub(crate) struct StoredStatus {
     pub(crate) bill: RunBill,
     /// The usage of the models whose cost `spent` leaves out.
     pub(crate) unpriced: BTreeMap<String, Usage>,
+    /// The tokens of its longest answer that has exceeded its limit, or 0.
+    pub(crate) overlong_tokens: u64,
 }
 
 /// Reads the runs whose directories an experiment has named. It leaves out their progress, which means opening a store.
@@ -91,6 +93,7 @@ pub(crate) fn read_status(run_dir: &Path) -> anyhow::Result<Option<StoredStatus>
         let exhausted_budget = core.exhausted_budget(run);
         let spent = core.spent(run)?;
         let unpriced = core.unpriced_usage(run)?;
+        let overlong_tokens = core.overlong_tokens(run);
         let run = LocalSource::from_core(core, run)?;
 
         let sessions = run.sessions();
@@ -116,6 +119,7 @@ pub(crate) fn read_status(run_dir: &Path) -> anyhow::Result<Option<StoredStatus>
                 uncounted_calls: view.unaccounted_call_count.into(),
             },
             unpriced,
+            overlong_tokens,
         })
     }))
 }
