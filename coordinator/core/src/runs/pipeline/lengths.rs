@@ -110,7 +110,7 @@ impl DurationEstimates {
 
     /// Returns the time that makes it worth starting a session that another worker may have to finish, in milliseconds.
     pub(crate) fn part_ms(&self, session: &JobId) -> u64 {
-        // Nobody knows how long a cut call would have taken, so the session asks for twice as much.
+        // The full length of a cut call is unknown, so the session asks for twice as much.
         let cut_ms = self.cuts.get(&session.problem).map_or(0, |cuts| cuts.longest_ms);
         let call_ms = self.call_ms().max(cut_ms.saturating_mul(2));
 
