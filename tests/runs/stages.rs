@@ -257,7 +257,7 @@ fn dear_method_needs_a_budget_and_survives_a_kill() {
 #[ignore = "slow tier"]
 fn fleet_draws_stages_within_its_budget_and_repeats_losses() {
     // The second stage loses its first call, which follows the check of the model.
-    let comparison = Comparison::losing(&[16]);
+    let comparison = Comparison::losing(&[17]);
     let fleet = comparison.fleet();
     let submit =
         |flags: &str, code| comparison.submit(&fleet, &format!("{AUTO} --method ./four {flags}"), code);
@@ -273,7 +273,7 @@ fn fleet_draws_stages_within_its_budget_and_repeats_losses() {
 #[test]
 #[ignore = "slow tier"]
 fn losses_are_repeated_three_times_on_both_sides() {
-    let comparison = Comparison::losing(&[1, 4, 5, 6, 7, 8]);
+    let comparison = Comparison::losing(&[2, 5, 6, 7, 8, 9]);
     let flags = "--against-sampling --baseline-samples 2 --ids easy --method chain-of-thought";
 
     comparison.run(flags, 3);
@@ -348,8 +348,8 @@ fn both_sides_share_their_settings_and_the_latest_price() {
         "--against-sampling --baseline-samples 2 --ids hard --method mine.py:solve --method-arg calls=2";
 
     comparison.run(&format!("{flags} --price 1,2"), 0);
-    // The first call checks whether the model reasons.
-    for Request { body, .. } in &comparison.server.requests()[1..] {
+    // The first two calls check whether the model reasons.
+    for Request { body, .. } in &comparison.server.requests()[2..] {
         assert_eq!(
             json!([body["temperature"], body["max_tokens"]]),
             json!([0.8, 32_768])

@@ -125,7 +125,7 @@ fn answer_with_fingerprint(text: &str, fingerprint: &str) -> ScriptedResponse {
 fn win_over_other_weights_is_exploratory() {
     // The vendor replaces the model after the check for reasoning and the method's eight answers.
     let lab = Lab::new(|request| match request.number {
-        ..9 => answer_with_fingerprint(RIGHT, "fp_autumn"),
+        ..10 => answer_with_fingerprint(RIGHT, "fp_autumn"),
         number => answer_with_fingerprint(&format!("print(-{number})"), "fp_winter"),
     });
     let flags = format!("{COMPARE} --max-rounds 1");

@@ -92,7 +92,13 @@ fn hints_after_a_crash_lead_to_the_mended_run() {
     let source = "def solve(problem):\n    answer = problem.ask(problem.statement)\n    return [answer][1]";
     let place = place_with_function(2, source);
     let server = answering(RIGHT);
-    let solving_calls = || prompts(&server).iter().filter(|prompt| *prompt != "Hi").count();
+    let solving_calls = || {
+        server
+            .requests()
+            .iter()
+            .filter(|request| !request.is_check())
+            .count()
+    };
 
     let plain = run_function(&place, &server, "", 3);
     assert_has(
@@ -376,7 +382,13 @@ fn debugger_gets_the_replies_of_a_comparison() {
     let place = place_with_function(0, WITH_BREAKPOINT);
     write_livecodebench_problem(&place, "problems.jsonl");
     let server = answering(RIGHT);
-    let solving_calls = || prompts(&server).iter().filter(|prompt| *prompt != "Hi").count();
+    let solving_calls = || {
+        server
+            .requests()
+            .iter()
+            .filter(|request| !request.is_check())
+            .count()
+    };
 
     let flags = "--benchmark livecodebench:v6_only --against-sampling --baseline-samples 2 --baseline-temperature 0.7";
     let compared = at_terminal(

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The calls with which a new comparison finds out whether its model reasons.
-const REASONING_CHECK: usize = 1;
+const REASONING_CHECK: usize = 2;
 
 #[test]
 fn draft_in_the_output_gets_a_warning() {
