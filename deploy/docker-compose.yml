@@ -87,8 +87,8 @@ services:
       interval: 10s
       timeout: 5s
       start_period: 60s
-    # The worker gets ten more seconds to return its jobs.
-    stop_grace_period: ${GEN_STOP:-1h}10s
+    # The worker exits by itself after `GEN_STOP`. Compose cannot add to a time, so this limit is far longer.
+    stop_grace_period: 24h
 
   eval:
     <<: *service

@@ -93,8 +93,24 @@ fn compose_cluster_completes_run_with_isolation() {
     );
 
     // Tests of their own would have to start further clusters.
+    assert_generation_worker_has_its_settings(&stack);
     assert_method_edits_are_measured(&stack);
     assert_benchmark_is_downloaded_once(&stack);
+}
+
+fn assert_generation_worker_has_its_settings(stack: &ComposeStack) {
+    let inspect = |service, format| docker(&["inspect", "--format", format, &stack.container(service)]);
+
+    let variables = inspect("gen", "{{json .Config.Env}}");
+    assert_has(&variables, r#""ROUNDHOUSE_STOP_TIMEOUT=120s""#);
+    assert_has(&variables, r#"HEADERS=X-Team: evaluation\nX-Project: contests""#);
+    assert!(!inspect("eval", "{{json .Config.Env}}").contains("X-Team"));
+
+    let seconds_until_kill = inspect("gen", "{{.Config.StopTimeout}}");
+    assert!(
+        seconds_until_kill.trim().parse::<u32>().unwrap() > 120,
+        "{seconds_until_kill}"
+    );
 }
 
 /// Runs a named benchmark whose tests import numpy. The hub has exited when the second command starts.

@@ -108,7 +108,7 @@ fn no_recipe_pulls_our_images_by_default() {
 fn generation_workers_get_an_hour_for_their_calls() {
     let compose = read("deploy/docker-compose.yml");
     assert_has(&compose, "ROUNDHOUSE_STOP_TIMEOUT: ${GEN_STOP:-1h}\n");
-    assert_has(&compose, "stop_grace_period: ${GEN_STOP:-1h}10s\n");
+    assert_has(&compose, "stop_grace_period: 24h\n");
 
     let unit = read("deploy/systemd/roundhouse-generation.service");
     assert_has(&unit, "\nEnvironment=ROUNDHOUSE_STOP_TIMEOUT=1h\n");

@@ -147,6 +147,8 @@ impl ComposeStack {
             .env("PROBLEMS", self.path("problems"))
             .env("METHODS", self.path("methods"))
             .env("GEN_FLAGS", "--method mine=mine.py:solve")
+            .env("GEN_STOP", "120s")
+            .env("OPENAI_CUSTOM_HEADERS", "X-Team: evaluation\nX-Project: contests")
             .env("OUTPUTS", self.outputs())
             .env("SECRETS", self.path("secrets"));
         if self.is_compose_v1() {
