@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
+use roundhouse_tests::older_coordinator::disguise;
 use roundhouse_tests::{
     ProcessOutput, TestDir, assert_has, coordinator, entries, json, printed_command, wait_until,
 };
@@ -326,17 +327,33 @@ fn local_repeat_of_losses_keeps_crashes() {
     assert_crash_is_not_repeated(|comparison, flags| comparison.run(flags, 3));
 }
 
+/// Starts a fleet whose worker has the server and the method in `mine.py`.
+fn fleet_with_function(comparison: &Comparison) -> Fleet {
+    let method = format!("{}:solve", comparison.place.path().join("mine.py").display());
+    let endpoint = format!("lab={}", comparison.server.url());
+    let mut fleet = Fleet::start();
+    fleet.join(
+        &["--role", "gen,eval", "--endpoint", &endpoint, "--method", &method],
+        &[],
+    );
+    fleet
+}
+
 #[test]
 fn submitted_repeat_of_losses_keeps_crashes() {
     assert_crash_is_not_repeated(|comparison, flags| {
-        let method = format!("{}:solve", comparison.place.path().join("mine.py").display());
-        let endpoint = format!("lab={}", comparison.server.url());
-        let mut fleet = Fleet::start();
-        fleet.join(
-            &["--role", "gen,eval", "--endpoint", &endpoint, "--method", &method],
-            &[],
-        );
+        let fleet = fleet_with_function(comparison);
         comparison.submit(&fleet, flags, 3)
+    });
+}
+
+#[test]
+fn driving_clients_repeat_of_losses_keeps_crashes() {
+    assert_crash_is_not_repeated(|comparison, flags| {
+        let fleet = fleet_with_function(comparison);
+        let older = disguise(fleet.address().to_owned());
+        let line = format!("submit --wait {FLAGS} {flags} --coordinator http://{older}");
+        comparison.command(&line, 3)
     });
 }
 
