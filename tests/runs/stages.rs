@@ -112,7 +112,17 @@ impl Comparison {
 
     /// Starts a fleet whose worker has the server and the executable method.
     fn fleet(&self) -> Fleet {
-        let method = format!("four={}", self.place.path().join("four").display());
+        let executable = self.place.path().join("four");
+        self.fleet_offering(&format!("four={}", executable.display()))
+    }
+
+    /// Starts a fleet whose worker has the server and the method in `mine.py`.
+    fn fleet_with_function(&self) -> Fleet {
+        let file = self.place.path().join("mine.py");
+        self.fleet_offering(&format!("{}:solve", file.display()))
+    }
+
+    fn fleet_offering(&self, method: &str) -> Fleet {
         let endpoint = format!("lab={}", self.server.url());
         let mut fleet = Fleet::start();
         fleet.join(
@@ -124,7 +134,7 @@ impl Comparison {
                 "--endpoint",
                 &endpoint,
                 "--method",
-                &method,
+                method,
             ],
             &[],
         );
@@ -327,22 +337,10 @@ fn local_repeat_of_losses_keeps_crashes() {
     assert_crash_is_not_repeated(|comparison, flags| comparison.run(flags, 3));
 }
 
-/// Starts a fleet whose worker has the server and the method in `mine.py`.
-fn fleet_with_function(comparison: &Comparison) -> Fleet {
-    let method = format!("{}:solve", comparison.place.path().join("mine.py").display());
-    let endpoint = format!("lab={}", comparison.server.url());
-    let mut fleet = Fleet::start();
-    fleet.join(
-        &["--role", "gen,eval", "--endpoint", &endpoint, "--method", &method],
-        &[],
-    );
-    fleet
-}
-
 #[test]
 fn submitted_repeat_of_losses_keeps_crashes() {
     assert_crash_is_not_repeated(|comparison, flags| {
-        let fleet = fleet_with_function(comparison);
+        let fleet = comparison.fleet_with_function();
         comparison.submit(&fleet, flags, 3)
     });
 }
@@ -350,7 +348,7 @@ fn submitted_repeat_of_losses_keeps_crashes() {
 #[test]
 fn driving_clients_repeat_of_losses_keeps_crashes() {
     assert_crash_is_not_repeated(|comparison, flags| {
-        let fleet = fleet_with_function(comparison);
+        let fleet = comparison.fleet_with_function();
         let older = disguise(fleet.address().to_owned());
         let line = format!("submit --wait {FLAGS} {flags} --coordinator http://{older}");
         comparison.command(&line, 3)
