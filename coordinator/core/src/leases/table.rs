@@ -23,15 +23,6 @@ pub(crate) enum LeaseProgress {
     Advanced,
 }
 
-/// State of the answer to a session's last call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AnswerState {
-    /// The worker has received the answer, but the event that carries it is not stored yet.
-    Received,
-    /// The answer is stored, or there is no answer.
-    Stored,
-}
-
 /// Whether a job may have crashed its workers.
 ///
 /// Two suspect jobs of the same role are assigned to different workers if possible, so that the next crash shows which
@@ -60,8 +51,6 @@ pub(crate) struct Lease {
     /// When the job last made progress.
     pub(crate) advanced_ms: u64,
     pub(crate) progress: LeaseProgress,
-    /// The state of the last answer. Only used for sessions.
-    pub(crate) answer: AnswerState,
     /// How strongly the job was suspected of crashing workers when the lease was granted.
     suspicion: PoisonSuspicion,
 }
@@ -81,7 +70,6 @@ impl Lease {
             replica: None,
             advanced_ms: now_ms,
             progress: LeaseProgress::Granted,
-            answer: AnswerState::Stored,
             suspicion,
         }
     }
@@ -204,12 +192,6 @@ impl LeaseTable {
             && lease.suspect_key().is_none()
         {
             decrement_count(&mut self.suspects, &key);
-        }
-    }
-
-    pub(crate) fn note_answer(&mut self, id: LeaseId, answer: AnswerState) {
-        if let Some(lease) = self.leases.get_mut(&id) {
-            lease.answer = answer;
         }
     }
 

@@ -13,8 +13,6 @@ use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Effects, ProgressEvent};
 use crate::event::LinkId;
-use crate::job::Job;
-use crate::leases::table::AnswerState;
 use crate::limits::limiter::{CallRequest, ModelAddress, ScopedLimits};
 use crate::owner::{Owner, OwnerKind};
 use crate::record::{StoreWrite, WindowDecrease};
@@ -221,13 +219,6 @@ impl Coordinator {
             self.health.ended(now.monotonic_ms, call_id, destination, end);
         }
 
-        if end.tokens.is_some()
-            && let Some(session) = self.limiter.session_of(call_id)
-            && let Some((lease, _)) = self.job(&session).and_then(Job::holder)
-        {
-            self.leases.note_answer(lease, AnswerState::Received);
-        }
-
         if let Some(session) = self.limiter.session_of(call_id)
             && let Some(run) = self.runs.get_mut(&session.run)
         {
@@ -298,11 +289,8 @@ impl Coordinator {
     }
 
     pub(super) fn sessions_awaiting_answers(&self, run: RunId) -> BTreeSet<JobId> {
-        let unstored = self
-            .leases
-            .for_run(run)
-            .filter(|(_, lease)| lease.answer == AnswerState::Received)
-            .map(|(_, lease)| lease.job);
+        let open_run = self.runs.get(&run).into_iter();
+        let unstored = open_run.flat_map(|run| run.open_calls.sessions_with_unstored_answers());
         let in_flight = self.limiter.sessions_in_flight(run);
 
         unstored.chain(in_flight).collect()

@@ -53,6 +53,12 @@ struct OpenCall {
     stage: CallStage,
 }
 
+impl OpenCall {
+    fn has_ended(&self) -> bool {
+        matches!(self.stage, CallStage::Ended { .. })
+    }
+}
+
 /// A call's end and its answer are two messages, which come in either order. The second one closes the call.
 ///
 /// ```text
@@ -163,8 +169,7 @@ impl OpenCalls {
             return;
         };
 
-        let has_ended = |call: &OpenCall| matches!(call.stage, CallStage::Ended { .. });
-        if let Some(index) = calls.iter().position(has_ended) {
+        if let Some(index) = calls.iter().position(OpenCall::has_ended) {
             calls.remove(index);
         } else if let Some(call) = calls.iter_mut().find(|call| call.stage == CallStage::InProgress) {
             call.stage = CallStage::Stored;
@@ -206,6 +211,14 @@ impl OpenCalls {
             }
         }
         self.sessions.retain(|_, calls| !calls.is_empty());
+    }
+
+    /// Returns the sessions in which a call has ended, but its answer is still on its way.
+    pub(super) fn sessions_with_unstored_answers(&self) -> impl Iterator<Item = JobId> {
+        let sessions = self.sessions.iter();
+        sessions
+            .filter(|(_, calls)| calls.iter().any(OpenCall::has_ended))
+            .map(|(session, _)| *session)
     }
 
     pub(crate) fn in_progress(&self) -> CallsInProgress {

@@ -12,7 +12,7 @@ use crate::coordinator::Coordinator;
 use crate::effects::{Effects, ProgressEvent};
 use crate::event::LinkId;
 use crate::job::Job;
-use crate::leases::table::{AnswerState, LeaseProgress};
+use crate::leases::table::LeaseProgress;
 use crate::leases::take_back::AttemptEnd;
 use crate::record::{
     AnswerOrigin, EvaluationSubject, JobOutcome, METHODS_SCHEMA, PendingFile, SessionRecord, StoreWrite,
@@ -92,9 +92,6 @@ impl Coordinator {
             }
         } else if !is_repeated_request {
             self.leases.note_progress(lease, LeaseProgress::Advanced);
-        }
-        if !matches!(event, SessionEvent::FilesRead { .. }) {
-            self.leases.note_answer(lease, AnswerState::Stored);
         }
 
         let replica = self.leases.get(lease).and_then(|lease| lease.replica);

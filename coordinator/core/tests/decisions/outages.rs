@@ -187,3 +187,26 @@ fn stopping_run_refuses_calls_but_awaits_answers() {
     bench.on(session(1, job, lease(1), 1, coder_reply(1, 0)));
     assert_eq!(awaited(&bench), 0);
 }
+
+#[test]
+fn answer_before_its_calls_end_is_not_awaited() {
+    let mut bench = TestBench::new();
+    bench.on(submitted(&asking(1)));
+    bench.join_as(1, local(1, 1));
+    let run = run_numbered(1);
+    bench.on(call_request(1, lease(1), 1));
+
+    // A worker sends its session events before its reports on calls, if both are waiting.
+    let job = roundhouse_proto::JobId { run, ..generate(1) };
+    bench.on(session(1, job, lease(1), 1, coder_reply(1, 0)));
+    let end = CallEnd {
+        tokens: Some(7),
+        ..CallEnd::default()
+    };
+    bench.on(Event::Received {
+        link: LinkId(1),
+        msg: WorkerMsg::CallEnded { call: 1, end },
+    });
+
+    assert_eq!(bench.coordinator.answers_awaited(run), 0);
+}
