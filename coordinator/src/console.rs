@@ -26,7 +26,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
 
-use roundhouse_core::run::{RunFileSet, RunSpec};
+use roundhouse_core::run::{ReportLanguage, RunFileSet, RunSpec};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunTimes;
 use roundhouse_proto::amounts::usd;
@@ -532,6 +532,11 @@ impl<W: Write> RunConsole<W> {
             ConsoleLog::Waiting(_) | ConsoleLog::Lost => {}
         }
     }
+}
+
+/// Prints the lines with which the output of a fleet's run begins. `session` is `None` if the run judges given programs.
+pub(crate) fn print_header(lang: ReportLanguage, data_set: &str, session: Option<&SessionSettings>) {
+    RunConsole::new(io::stdout(), Texts::for_language(lang)).header(data_set, session);
 }
 
 #[cfg(test)]

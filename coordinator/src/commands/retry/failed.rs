@@ -23,7 +23,7 @@ use crate::client::table::print_json_or;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{note, printing};
-use crate::execute::fleet::planning::{FleetPlanner, fetch_spec};
+use crate::execute::fleet::planning::FleetPlanner;
 use crate::execute::fleet::resolving::BuiltRun;
 use crate::execute::fleet::submission::{SubmitOutput, upload_and_submit};
 use crate::request::RunPurpose;
@@ -59,7 +59,7 @@ pub(super) async fn retry(
         return Ok(nothing_to_do(format!("run {old} has no failed problems")));
     }
 
-    let spec = retry_spec(fetch_spec(client, run).await?, &failed.positions, stamp());
+    let spec = retry_spec(client.spec_of(run).await?, &failed.positions, stamp());
     if spec.problems.is_empty() {
         let reason = format!("the problems that run {old} has not passed are not judgeable");
         return Ok(nothing_to_do(reason));

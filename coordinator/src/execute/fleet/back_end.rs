@@ -29,6 +29,7 @@ use super::{facts, history};
 use crate::client::run_files::fetch_file;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::{note, routine, warning};
+use crate::console::print_header;
 use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
@@ -130,7 +131,7 @@ impl BackEnd for FleetBackEnd<'_> {
     /// An experiment prints each of these messages only once.
     fn await_sample(&mut self, run: &PlannedFleetRun) -> anyhow::Result<()> {
         note!("this command submits the baseline once the method has finished a sample");
-        for why in wait_for(facts::seen(self.client, run.setup.built.spec.run))?.warnings {
+        for why in wait_for(self.client.existing_run(run.setup.built.spec.run))?.warnings {
             warning!("the run is blocked: {why}");
         }
 
@@ -169,7 +170,7 @@ impl FleetBackEnd<'_> {
         }
 
         let spec = &run.setup.built.spec;
-        following::print_header(spec.lang, spec.data_set.title(), Some(&spec.session));
+        print_header(spec.lang, spec.data_set.title(), Some(&spec.session));
         Ok(())
     }
 

@@ -12,7 +12,6 @@ use roundhouse_text::quote::quoted;
 use roundhouse_text::run_id::brief;
 
 use super::model_check::{self, SampleMix, WaitPolicy};
-use super::planning::list_runs;
 use super::preparing::PlannedFleetRun;
 use super::submission::{SubmitOutput, upload_and_submit};
 use crate::client::run_status::{OUTDATED, REPLACED, is_cancelled_for_edit};
@@ -162,7 +161,7 @@ pub(super) async fn open_replaced_runs(
     subdirectory: &str,
     spec: &RunSpec,
 ) -> anyhow::Result<Vec<RunId>> {
-    let mut runs = list_runs(client, subdirectory).await?.runs;
+    let mut runs = client.own_runs_in(subdirectory).await?.runs;
     runs.retain(|run| !run.state.is_over() && spec.superseded.contains(&run.run));
     Ok(runs.iter().map(|run| run.run).collect())
 }

@@ -1,27 +1,17 @@
 //! Reads the driver's facts from a coordinator.
 
-use anyhow::Context as _;
 use roundhouse_core::limits::pricing::{BudgetUnit, RunBudget, Spending};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::RunId;
 
-use super::planning::list_runs;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::execute::driver::facts::{MethodHealth, RunStatus};
 use crate::execute::experiment::bill::{ExperimentBill, RunBill};
 
-/// Returns the status of a run that must exist.
-pub(super) async fn seen(client: &CoordinatorConnection, id: RunId) -> anyhow::Result<SeenRun> {
-    client
-        .run(id)
-        .await?
-        .with_context(|| format!("the coordinator no longer has run {id}"))
-}
-
 /// Returns how far a run has come.
 pub(super) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow::Result<RunStatus> {
-    let seen = seen(client, id).await?;
+    let seen = client.existing_run(id).await?;
     let is_stopped_by_user = seen.pause.is_some() || matches!(seen.state, RunState::Cancelled { .. });
 
     let finished = seen.generated_n.saturating_sub(seen.errors_n);
@@ -52,7 +42,7 @@ pub(super) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow:
 /// Adds up what counts against the budget of the experiment in `subdirectory`.
 pub(super) async fn spent(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<Spending> {
     let mut total = Spending::default();
-    let runs = list_runs(client, subdirectory).await?.runs;
+    let runs = client.own_runs_in(subdirectory).await?.runs;
     for run in &runs {
         total = total.plus(Spending {
             tokens: run.usage.total(),
@@ -80,7 +70,7 @@ pub(super) async fn bill(
         uncounted_calls: run.calls_unaccounted_n,
     };
 
-    let runs = list_runs(client, subdirectory).await?.runs;
+    let runs = client.own_runs_in(subdirectory).await?.runs;
     let mut bill: ExperimentBill = runs
         .iter()
         .map(|run| (run.run.to_string(), bill_of(run)))
@@ -109,7 +99,7 @@ pub(super) async fn stopping_budget(
     planned: &[RunId],
 ) -> anyhow::Result<RunBudget> {
     let mut budget = RunBudget::default();
-    for run in list_runs(client, subdirectory).await?.runs {
+    for run in client.own_runs_in(subdirectory).await?.runs {
         let first_stage = run.first_stage();
         if let Some(unit) = run.pausing_budget()
             && !run.state.lacks_budget()

@@ -5,15 +5,13 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use bytes::Bytes;
-use roundhouse_core::run::{ReportLanguage, RunSpec};
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunState;
-use roundhouse_proto::SessionSettings;
 use roundhouse_results::analysis::saved_figures::RunFigures;
 use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::sentences::Texts;
 use roundhouse_text::run_id::brief;
 
-use super::facts::seen;
 use crate::client::CoordinatorConnection;
 use crate::client::follow::{RunFollower, to_the_end};
 use crate::client::run_status::{next_step, state};
@@ -39,11 +37,6 @@ pub(super) struct FollowedEnd {
     pub(super) status: SeenRun,
     /// Its summary.json.
     pub(super) summary: Bytes,
-}
-
-/// Prints the lines with which a run's output begins. `session` is `None` if the run judges given programs.
-pub(super) fn print_header(lang: ReportLanguage, data_set: &str, session: Option<&SessionSettings>) {
-    RunConsole::new(std::io::stdout(), Texts::for_language(lang)).header(data_set, session);
 }
 
 /// Follows the run until it ends or the user interrupts.
@@ -84,7 +77,7 @@ async fn print_until_end(
     let copy = ResultsCopy::new(std::env::current_dir().context("find the working directory")?);
 
     let mut console = RunConsole::new(std::io::stdout(), Texts::for_language(spec.lang));
-    let run = seen(client, id).await?;
+    let run = client.existing_run(id).await?;
     console.loaded(spec.problem_count(), &run.dir);
 
     let bars = ProgressDisplay::new(spec.problems.len(), ProgressCounts::from(&run), console.texts());

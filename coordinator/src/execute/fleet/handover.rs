@@ -9,7 +9,6 @@ use roundhouse_proto::shell::shell_word;
 use roundhouse_text::run_id::brief;
 
 use super::continuing::Submitter;
-use super::facts::seen;
 use super::preparing::FleetSetup;
 use crate::client::CoordinatorConnection;
 use crate::client::listing::RunScope;
@@ -44,7 +43,7 @@ pub(super) async fn submit<'a>(
 
         has_new_run |= !output.repeated;
         if output.repeated {
-            let stored = seen(client, output.run).await?;
+            let stored = client.existing_run(output.run).await?;
             let waits_for_others =
                 is_dependent && (has_new_run || !outline.after.is_empty() || !stored.state.is_at_rest());
             if !waits_for_others && !stored.is_held() {

@@ -9,7 +9,6 @@ use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_results::files::ledger::LEDGER_FILE;
 use roundhouse_results::model::run_data::RunData;
 
-use super::planning::{fetch_spec, list_runs};
 use crate::client::run_files::{fetch_file, fetch_summary};
 use crate::client::seen::SeenRun;
 use crate::client::{ClientError, CoordinatorConnection};
@@ -31,7 +30,7 @@ pub(super) struct ExperimentHistory {
 
 impl ExperimentHistory {
     pub(super) async fn read(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<Self> {
-        let mut runs = list_runs(client, subdirectory).await?.runs;
+        let mut runs = client.own_runs_in(subdirectory).await?.runs;
         runs.retain(|run| run.run.is_from_digest());
         Self::from_runs(client, &runs).await
     }
@@ -41,7 +40,7 @@ impl ExperimentHistory {
         client: &CoordinatorConnection,
         subdirectory: &str,
     ) -> anyhow::Result<Self> {
-        let mut runs = list_runs(client, subdirectory).await?.runs;
+        let mut runs = client.own_runs_in(subdirectory).await?.runs;
         runs.truncate(SEARCHED_RUNS_MAX);
         Self::from_runs(client, &runs).await
     }
@@ -49,7 +48,7 @@ impl ExperimentHistory {
     async fn from_runs(client: &CoordinatorConnection, runs: &[SeenRun]) -> anyhow::Result<Self> {
         let mut history = Self::default();
         for run in runs {
-            let spec = fetch_spec(client, run).await?;
+            let spec = client.spec_of(run).await?;
             history.superseded.extend(spec.superseded);
             history
                 .variant_data
@@ -91,11 +90,11 @@ pub(super) async fn tried_methods(
     subdirectory: &str,
     superseded: &BTreeSet<RunId>,
 ) -> anyhow::Result<Vec<Arc<TriedMethod>>> {
-    let list = list_runs(client, subdirectory).await?;
+    let list = client.own_runs_in(subdirectory).await?;
 
     let mut tried = Vec::new();
     for run in list.runs.iter().filter(|run| run.generated_n > 0) {
-        let Some(mut method) = TriedMethod::from_spec(&fetch_spec(client, run).await?) else {
+        let Some(mut method) = TriedMethod::from_spec(&client.spec_of(run).await?) else {
             continue;
         };
 

@@ -1,21 +1,16 @@
 //! Describes a coordinator's runs to the planner, and writes its steps into the runs that are submitted.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
-use anyhow::Context as _;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
-use roundhouse_server::rpc::SPEC_BYTES_MAX;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_text::run_id::brief;
 
 use super::resolving::BuiltRun;
 use crate::client::CoordinatorConnection;
-use crate::client::download::download;
-use crate::client::listing::RunScope;
-use crate::client::seen::{RunList, SeenRun};
+use crate::client::seen::SeenRun;
 use crate::message_list::MessageList;
 use crate::plan::older_releases::OlderRuns;
 use crate::plan::older_releases::packages::InheritanceScope;
@@ -82,7 +77,7 @@ impl FleetPlanner {
             return Ok(());
         };
         if self.unread.is_none() {
-            let mut list = list_runs(client, subdirectory).await?;
+            let mut list = client.own_runs_in(subdirectory).await?;
             list.runs.retain(|run| run.run.is_from_digest());
             list.runs
                 .sort_by_key(|run| (run.owner != list.caller, run.started_unix_s));
@@ -129,7 +124,7 @@ impl FleetPlanner {
             has_called: run.calls_n > 0,
             ..RunProgress::default()
         };
-        let mut spec = fetch_spec(client, run).await?;
+        let mut spec = client.spec_of(run).await?;
         // `coordinator priority` may have changed it.
         spec.priority = run.priority;
 
@@ -302,38 +297,5 @@ impl FleetPlanner {
                 ));
             }
         }
-    }
-}
-
-/// Lists the caller's runs in `subdirectory`, and all damaged ones.
-pub(super) async fn list_runs(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<RunList> {
-    let mut list = client.runs(RunScope::All).await?;
-    let caller = list.caller.as_ref();
-
-    list.runs.retain(|run| {
-        is_in(run, subdirectory) && caller.is_none_or(|caller| caller.continues(run.owner.as_ref()))
-    });
-    Ok(list)
-}
-
-/// Downloads a run's specification.
-pub(crate) async fn fetch_spec(client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<RunSpec> {
-    let reading = || format!("read the settings of run {}", brief(run.run));
-    let text = download(client, run.spec, SPEC_BYTES_MAX)
-        .await
-        .with_context(reading)?;
-
-    let mut spec: RunSpec = serde_json::from_slice(&text).with_context(reading)?;
-    spec.session.reasoning_max_tokens = run.reasoning_max_tokens;
-    Ok(spec)
-}
-
-fn is_in(run: &SeenRun, subdirectory: &str) -> bool {
-    match &run.subdirectory {
-        Some(name) => name == subdirectory,
-        // An older coordinator reports only the whole path.
-        None => Path::new(&run.dir)
-            .parent()
-            .is_some_and(|dir| dir.ends_with(subdirectory)),
     }
 }

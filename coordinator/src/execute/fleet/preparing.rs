@@ -9,7 +9,6 @@ use roundhouse_server::driver::stamp;
 use roundhouse_text::run_id::brief;
 use uuid::Uuid;
 
-use super::following::print_header;
 use super::history::ExperimentHistory;
 use super::method::MethodOffers;
 use super::model_check::{WaitPolicy, check_reasoning, current_models};
@@ -19,6 +18,7 @@ use super::submission::SubmitOutput;
 use crate::client::seen::SeenWorkerState;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::printing;
+use crate::console::print_header;
 use crate::execute::planned::{CommandPlan, PlannedRun, estimate, plan_with_baselines};
 use crate::execute::unused::{RunFacts, UnusedFlags, Way};
 use crate::message_list::MessageList;

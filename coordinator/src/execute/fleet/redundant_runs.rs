@@ -8,7 +8,6 @@ use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
 use roundhouse_text::run_id::brief;
 
-use super::planning::fetch_spec;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::console::messages::{hint, notice};
@@ -78,7 +77,7 @@ pub(crate) async fn replaced_runs<'a>(
         for later in runs[..index].iter().filter(|later| may_replace(later, run)) {
             for one in [later, run] {
                 if let Entry::Vacant(entry) = known.entry(one.run) {
-                    let spec = fetch_spec(client, one).await?;
+                    let spec = client.spec_of(one).await?;
                     entry.insert(KnownRun::new(&brief(one.run), &spec));
                 }
             }

@@ -7,9 +7,8 @@ use roundhouse_proto::RunId;
 use roundhouse_server::driver::stamp;
 use roundhouse_text::run_id::brief;
 
-use super::facts::seen;
 use super::model_check::{WaitPolicy, current_models};
-use super::planning::{FleetPlanner, fetch_spec};
+use super::planning::FleetPlanner;
 use crate::client::CoordinatorConnection;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::message_list::MessageList;
@@ -41,7 +40,10 @@ impl StagePlanner<'_> {
         settings: &KeptSettings,
     ) -> anyhow::Result<DerivedStage> {
         let first_id = wanted.stage.baseline;
-        let stored = fetch_spec(self.client, &seen(self.client, first_id).await?).await?;
+        let stored = self
+            .client
+            .spec_of(&self.client.existing_run(first_id).await?)
+            .await?;
         let first = KnownRun::new(&brief(first_id), &stored);
 
         let mut spec = stage::derive(&wanted.options(stored), settings.clone(), stamp());

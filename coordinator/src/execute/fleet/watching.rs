@@ -7,9 +7,7 @@ use roundhouse_core::comparison::{ComparisonEvent, ComparisonProgress, Omission}
 use roundhouse_proto::RunId;
 
 use super::back_end::FleetBackEnd;
-use super::facts::seen;
 use super::handover::{Handover, POLL_INTERVAL};
-use super::planning::{fetch_spec, list_runs};
 use super::preparing::FleetSetup;
 use crate::client::run_files::fetch_summary;
 use crate::client::seen::SeenRun;
@@ -157,7 +155,7 @@ impl Watcher<'_, '_> {
     /// Follows a run, unless it has been shown as it is now. Returns whether it did.
     async fn show_run(&mut self, index: usize) -> anyhow::Result<bool> {
         let client = self.back_end.client;
-        let current = seen(client, self.runs[index]).await?;
+        let current = client.existing_run(self.runs[index]).await?;
 
         let progress = |run: &SeenRun| (run.as_str(), run.settled_count(), run.errors_n, run.calls_n);
         let before = self.shown.get(&index).map(progress);
@@ -175,7 +173,7 @@ impl Watcher<'_, '_> {
             }
             None => {
                 self.back_end
-                    .follow_and_download(&fetch_spec(client, &current).await?)
+                    .follow_and_download(&client.spec_of(&current).await?)
                     .await?
             }
         };
@@ -200,7 +198,7 @@ impl Watcher<'_, '_> {
             self.tally.add_omission(index, omission);
         }
 
-        for run in list_runs(client, &request.subdirectory).await?.runs {
+        for run in client.own_runs_in(&request.subdirectory).await?.runs {
             if let Some(stage) = run.later_stage()
                 && run.state.is_over()
                 && self.runs.contains(&stage.baseline)

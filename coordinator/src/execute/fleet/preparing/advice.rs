@@ -10,7 +10,6 @@ use roundhouse_runtime::log::MessageKind;
 use super::RunPreparer;
 use crate::client::listing::RunScope;
 use crate::client::run_files::fetch_summary;
-use crate::execute::fleet::planning::list_runs;
 use crate::message_list::MessageList;
 use crate::plan::{Action, Step, neighbours, renewal};
 use crate::request::{Fleet, RunRequest};
@@ -29,7 +28,7 @@ impl RunPreparer<'_> {
         if !self.request.is_experiment
             && !name.is_empty()
             && step.unpaid_count() > 0
-            && let Ok(list) = list_runs(self.client, name).await
+            && let Ok(list) = self.client.own_runs_in(name).await
             && list.runs.iter().any(|run| run.experiment.is_some())
         {
             messages.notice(format!(

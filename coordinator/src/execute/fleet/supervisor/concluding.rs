@@ -19,7 +19,6 @@ use super::Services;
 use super::mandate::Mandate;
 use crate::comparison::baseline::{BaselineComparison, CONCLUSION_FILE, CommandTerms, FIGURE_FILE};
 use crate::execute::fleet::history::tried_methods;
-use crate::execute::fleet::planning::list_runs;
 
 /// The figure of all methods, in the directory of their baseline.
 const COMMON_FIGURE_FILE: &str = "comparison.svg";
@@ -45,7 +44,7 @@ impl Mandate<'_> {
             .await?;
 
         // A conclusion also reads the runs of earlier commands, whose files a successor may still be writing.
-        for run in list_runs(&self.client, &comparison.experiment).await?.runs {
+        for run in self.client.own_runs_in(&comparison.experiment).await?.runs {
             if run.state.is_over() {
                 self.follow(run.run).await?;
             }

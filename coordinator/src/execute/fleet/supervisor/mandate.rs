@@ -19,7 +19,6 @@ use super::Services;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::redirected;
 use crate::execute::fleet::model_check::{WaitPolicy, WithoutWorker};
-use crate::execute::fleet::planning::list_runs;
 
 /// The pauses between the polls of one wait.
 const POLLING: Backoff = Backoff {
@@ -128,7 +127,7 @@ impl<'a> Mandate<'a> {
 
     /// Returns the runs of the experiment that `--new` has replaced.
     pub(super) async fn superseded_runs(&self) -> anyhow::Result<BTreeSet<RunId>> {
-        let mut runs = list_runs(&self.client, &self.comparison.experiment).await?.runs;
+        let mut runs = self.client.own_runs_in(&self.comparison.experiment).await?.runs;
         runs.retain(|run| run.run.is_from_digest());
 
         let reading = self.query(move |core, _| {

@@ -1,0 +1,56 @@
+//! Reads the runs that a coordinator has stored: those under one name, and the status and specification of each.
+
+use std::path::Path;
+
+use anyhow::Context as _;
+use roundhouse_core::run::RunSpec;
+use roundhouse_proto::RunId;
+use roundhouse_server::rpc::SPEC_BYTES_MAX;
+use roundhouse_text::run_id::brief;
+
+use super::CoordinatorConnection;
+use super::download::download;
+use super::listing::RunScope;
+use super::seen::{RunList, SeenRun};
+
+impl CoordinatorConnection {
+    /// Returns the status of a run that must exist.
+    pub(crate) async fn existing_run(&self, id: RunId) -> anyhow::Result<SeenRun> {
+        self.run(id)
+            .await?
+            .with_context(|| format!("the coordinator no longer has run {id}"))
+    }
+
+    /// Lists the caller's runs in `subdirectory`, and all damaged ones.
+    pub(crate) async fn own_runs_in(&self, subdirectory: &str) -> anyhow::Result<RunList> {
+        let mut list = self.runs(RunScope::All).await?;
+        let caller = list.caller.as_ref();
+
+        list.runs.retain(|run| {
+            is_in(run, subdirectory) && caller.is_none_or(|caller| caller.continues(run.owner.as_ref()))
+        });
+        Ok(list)
+    }
+
+    /// Downloads a run's specification.
+    pub(crate) async fn spec_of(&self, run: &SeenRun) -> anyhow::Result<RunSpec> {
+        let reading = || format!("read the settings of run {}", brief(run.run));
+        let text = download(self, run.spec, SPEC_BYTES_MAX)
+            .await
+            .with_context(reading)?;
+
+        let mut spec: RunSpec = serde_json::from_slice(&text).with_context(reading)?;
+        spec.session.reasoning_max_tokens = run.reasoning_max_tokens;
+        Ok(spec)
+    }
+}
+
+fn is_in(run: &SeenRun, subdirectory: &str) -> bool {
+    match &run.subdirectory {
+        Some(name) => name == subdirectory,
+        // An older coordinator reports only the whole path.
+        None => Path::new(&run.dir)
+            .parent()
+            .is_some_and(|dir| dir.ends_with(subdirectory)),
+    }
+}
