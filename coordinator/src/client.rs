@@ -19,7 +19,7 @@ pub mod run_files;
 pub mod run_status;
 pub mod seen;
 pub mod snapshot;
-mod stored_runs;
+pub(crate) mod stored_runs;
 pub mod table;
 pub mod transfer;
 pub mod upload;

@@ -7,11 +7,23 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_proto::RunId;
 use roundhouse_server::rpc::SPEC_BYTES_MAX;
 use roundhouse_text::run_id::brief;
+use serde::Serialize;
 
 use super::CoordinatorConnection;
 use super::download::download;
 use super::listing::RunScope;
 use super::seen::{RunList, SeenRun};
+
+/// A run that a command has submitted or found again. This is also the output of `--json`.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct SubmitOutput {
+    /// The run's id.
+    pub(crate) run: RunId,
+    /// The run directory, as reported by the coordinator.
+    pub(crate) dir: String,
+    /// Whether the run had already been submitted.
+    pub(crate) repeated: bool,
+}
 
 impl CoordinatorConnection {
     /// Returns the status of a run that must exist.

@@ -18,7 +18,7 @@ use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{hint, note, notice, suggestion, warning};
-use crate::execute::fleet::redundant_runs::{RedundantRuns, replaced_runs};
+use crate::execute::fleet::plan::overtaken::{RedundantRuns, replaced_runs};
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
 use crate::request::calls::{DollarAmount, dollars};
 

@@ -43,7 +43,7 @@ use self::security::SecurityArgs;
 use self::standby::{Standby, WaitContext};
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::signals::ShutdownSignals;
-use crate::execute::fleet::supervisor;
+use crate::execute::fleet::drive::supervisor;
 use crate::execute::unused::ServerFacts;
 use crate::flags::config::FlagValues;
 use crate::flags::spec::SpecArgs;

@@ -30,7 +30,7 @@ use crate::client::table::{print, print_json, print_json_or};
 use crate::client::{AccessOptions, CoordinatorConnection, local_runs};
 use crate::console::calls_in_progress;
 use crate::console::messages::{hint, note, suggestion};
-use crate::execute::fleet::redundant_runs::RedundantRuns;
+use crate::execute::fleet::plan::overtaken::RedundantRuns;
 use roundhouse_text::number::thousands;
 
 /// How long to wait for a response from each `coordinator run` process on this host. If any of them responds, the same

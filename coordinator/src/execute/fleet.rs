@@ -6,24 +6,11 @@
 //!
 //! A comparison is handed over to the coordinator, whose `supervisor` runs its driver. A waiting client only watches.
 
-mod back_end;
-mod continuing;
-mod copies;
-mod facts;
-mod following;
-mod handover;
-mod history;
-mod method;
+pub mod drive;
 mod model_check;
-pub mod planning;
-mod preparing;
-mod progress;
-pub(crate) mod redundant_runs;
-pub mod resolving;
-mod stages;
-pub mod submission;
-pub mod supervisor;
-mod watching;
+pub mod plan;
+pub mod submit;
+mod watch;
 
 use std::process::ExitCode;
 
@@ -33,16 +20,17 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_text::run_id::brief;
 
-use self::back_end::FleetBackEnd;
-use self::continuing::{Submitter, open_replaced_runs};
-use self::history::ExperimentHistory;
-use self::preparing::{PlannedFleetRun, RunPreparer};
-use self::submission::SubmitOutput;
+use self::drive::client::FleetBackEnd;
+use self::drive::facts;
+use self::plan::history::ExperimentHistory;
+use self::plan::{PlannedFleetRun, RunPreparer, method_copies};
+use self::submit::{Submitter, handover, open_replaced_runs, upload};
 use super::experiment::drive;
 use super::experiment::ending::{Ending, has_only_crashed};
 use super::planned::describe_steps;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
+use crate::client::stored_runs::SubmitOutput;
 use crate::client::table::{print, print_json_or};
 use crate::console::exit_code::{INTERRUPTED, WithHint as _, usage};
 use crate::console::language;
@@ -126,7 +114,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         downloads: downloads.path(),
     };
     let tally = if let Some(handover) = &handover {
-        watching::watch(&mut back_end, &plan, handover).await?
+        watch::comparison::watch(&mut back_end, &plan, handover).await?
     } else {
         drive(&mut back_end, &mut plan, &request.command)?
     };
@@ -161,7 +149,9 @@ async fn review_files(client: &CoordinatorConnection, runs: &mut [PlannedFleetRu
     for run in runs {
         // This fails for a run that has not started, and on an older coordinator. Neither knows any file.
         let own = run.request.options.method.file();
-        if let Ok(warnings) = copies::review_afterwards(client, &run.setup.built.spec, &run.step, own).await {
+        if let Ok(warnings) =
+            method_copies::review_afterwards(client, &run.setup.built.spec, &run.step, own).await
+        {
             run.setup.file_warnings.append(warnings);
         }
     }
@@ -227,10 +217,10 @@ async fn report_run(
         None
     };
     if let Some(known) = &known {
-        submission::explain_repeated(client, &request.runs[0], known);
+        upload::explain_repeated(client, &request.runs[0], known);
     }
     if request.output == FleetOutput::Follow {
-        return Ok(following::follow(client, request, spec).await?.code);
+        return Ok(watch::run::follow(client, request, spec).await?.code);
     }
 
     let text = format!("{}\n{}\n", output.run, output.dir);

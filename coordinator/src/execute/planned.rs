@@ -22,7 +22,7 @@ const LATER_STAGES: &str = "\nThese estimates have only the baseline's first sta
     `--budget` or `--budget-tokens`.\n";
 
 /// The distinct runs of a command.
-pub(super) struct CommandPlan<Place, Setup> {
+pub(crate) struct CommandPlan<Place, Setup> {
     /// There is at least one. The later stages of baselines are added as they are planned.
     pub(super) runs: Vec<PlannedRun<Place, Setup>>,
     /// The methods of each baseline, as indices into `runs`.
@@ -30,7 +30,7 @@ pub(super) struct CommandPlan<Place, Setup> {
 }
 
 /// A run with its step.
-pub(super) struct PlannedRun<Place, Setup> {
+pub(crate) struct PlannedRun<Place, Setup> {
     pub(super) request: RunRequest<Place>,
     pub(super) step: Step,
     /// The names of the runs whose replies its external method may get.

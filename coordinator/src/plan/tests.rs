@@ -17,7 +17,7 @@ use super::older_releases::packages::InheritanceScope;
 use super::older_releases::protocol::{self, EarlierSettings};
 use super::*;
 use crate::commands::submit::SubmitArgs;
-use crate::execute::fleet::resolving::BuiltRun;
+use crate::execute::fleet::plan::built_run::BuiltRun;
 use crate::flags::spec::SpecArgs;
 
 const USUAL: &str = r#"--model m; --benchmark DIR; title = "Sums"; fields.id = "id"; fields.statement = "task";

@@ -19,13 +19,14 @@ use serde::Serialize;
 use super::RetryArgs;
 use crate::client::run_status::hint_status;
 use crate::client::seen::SeenRun;
+use crate::client::stored_runs::SubmitOutput;
 use crate::client::table::print_json_or;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{note, printing};
-use crate::execute::fleet::planning::FleetPlanner;
-use crate::execute::fleet::resolving::BuiltRun;
-use crate::execute::fleet::submission::{SubmitOutput, upload_and_submit};
+use crate::execute::fleet::plan::built_run::BuiltRun;
+use crate::execute::fleet::plan::planner::FleetPlanner;
+use crate::execute::fleet::submit::upload::upload_and_submit;
 use crate::request::RunPurpose;
 
 /// The label for a retry in a report's list of departures from the benchmark's protocol.

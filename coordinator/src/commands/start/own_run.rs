@@ -22,8 +22,8 @@ use roundhouse_text::run_id::brief;
 
 use super::StartArgs;
 use crate::console::messages::{printing, retry_hint};
-use crate::execute::fleet::planning::FleetPlanner;
-use crate::execute::fleet::resolving::BuiltRun;
+use crate::execute::fleet::plan::built_run::BuiltRun;
+use crate::execute::fleet::plan::planner::FleetPlanner;
 use crate::execute::unused::{RunFacts, Way};
 use crate::flags::config::FlagValues;
 use crate::flags::spec::SpecArgs;

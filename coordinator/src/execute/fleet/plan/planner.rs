@@ -8,7 +8,7 @@ use roundhouse_proto::RunId;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_text::run_id::brief;
 
-use super::resolving::BuiltRun;
+use super::built_run::BuiltRun;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::message_list::MessageList;

@@ -7,34 +7,34 @@ use roundhouse_proto::RunId;
 use roundhouse_server::driver::stamp;
 use roundhouse_text::run_id::brief;
 
-use super::model_check::{WaitPolicy, current_models};
-use super::planning::FleetPlanner;
+use super::planner::FleetPlanner;
 use crate::client::CoordinatorConnection;
 use crate::execute::driver::next_stage::WantedStage;
+use crate::execute::fleet::model_check::{WaitPolicy, current_models};
 use crate::message_list::MessageList;
 use crate::plan::{KnownRun, ModelCheck, Step, WantedRun};
 use crate::request::{Reuse, RunPurpose};
 use crate::spec::stage;
 
 /// Plans the stages of one experiment.
-pub(super) struct StagePlanner<'a> {
-    pub(super) client: &'a CoordinatorConnection,
-    pub(super) subdirectory: &'a str,
+pub(crate) struct StagePlanner<'a> {
+    pub(crate) client: &'a CoordinatorConnection,
+    pub(crate) subdirectory: &'a str,
     /// The runs that `--new` has replaced.
-    pub(super) superseded: &'a BTreeSet<RunId>,
+    pub(crate) superseded: &'a BTreeSet<RunId>,
 }
 
 /// A stage that is ready to be submitted.
-pub(super) struct DerivedStage {
-    pub(super) spec: RunSpec,
-    pub(super) step: Step,
+pub(crate) struct DerivedStage {
+    pub(crate) spec: RunSpec,
+    pub(crate) step: Step,
     /// The first stage, as it is stored.
-    pub(super) first: KnownRun,
+    pub(crate) first: KnownRun,
 }
 
 impl StagePlanner<'_> {
     /// Derives a stage with the command's `settings` for its baseline, and finds what it can reuse.
-    pub(super) async fn plan(
+    pub(crate) async fn plan(
         &self,
         wanted: &WantedStage,
         settings: &KeptSettings,
@@ -70,7 +70,7 @@ impl StagePlanner<'_> {
     }
 
     /// Finds out whether `stage` would get the model that has answered the run `first`.
-    pub(super) async fn check_model(
+    pub(crate) async fn check_model(
         &self,
         first: RunId,
         stage: &RunSpec,

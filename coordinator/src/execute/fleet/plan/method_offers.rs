@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use roundhouse_proto::{MethodId, MethodSelector};
 use roundhouse_text::quote::quoted;
 
-use super::copies::{listed, listed_groups};
+use super::method_copies::{listed, listed_groups};
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenWorkerState;
 use crate::console::exit_code::{WithHint as _, usage};

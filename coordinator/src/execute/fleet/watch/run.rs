@@ -26,21 +26,21 @@ use crate::execute::experiment::ending::reports_budget;
 use crate::request::{FleetRequest, Reuse};
 
 /// How following a run has ended.
-pub(super) struct FollowedRun {
-    pub(super) code: ExitCode,
+pub(crate) struct FollowedRun {
+    pub(crate) code: ExitCode,
     /// `None` if the user has interrupted the command.
-    pub(super) end: Option<FollowedEnd>,
+    pub(crate) end: Option<FollowedEnd>,
 }
 
 /// A run that has come to rest.
-pub(super) struct FollowedEnd {
-    pub(super) status: SeenRun,
+pub(crate) struct FollowedEnd {
+    pub(crate) status: SeenRun,
     /// Its summary.json.
-    pub(super) summary: Bytes,
+    pub(crate) summary: Bytes,
 }
 
 /// Follows the run until it ends or the user interrupts.
-pub(super) async fn follow(
+pub(crate) async fn follow(
     client: &CoordinatorConnection,
     request: &FleetRequest,
     spec: &RunSpec,

@@ -1,6 +1,16 @@
-//! Builds and plans the runs of a request. Nothing here changes a stored run.
+//! Plans the runs of a request on a fleet.
+//!
+//! This module takes a request, the stored runs and the workers' checks. It gives the runs to store, and says which
+//! stored runs are overtaken. It never starts paid work, and never changes a stored run.
 
 mod advice;
+pub mod built_run;
+pub(super) mod history;
+pub(super) mod method_copies;
+mod method_offers;
+pub(crate) mod overtaken;
+pub mod planner;
+pub(super) mod stages;
 mod versions;
 
 use roundhouse_core::run::RunSpec;
@@ -9,13 +19,13 @@ use roundhouse_server::driver::stamp;
 use roundhouse_text::run_id::brief;
 use uuid::Uuid;
 
-use super::history::ExperimentHistory;
-use super::method::MethodOffers;
+use self::built_run::BuiltRun;
+use self::history::ExperimentHistory;
+use self::method_offers::MethodOffers;
+use self::planner::FleetPlanner;
 use super::model_check::{WaitPolicy, check_reasoning, current_models};
-use super::planning::FleetPlanner;
-use super::resolving::{self, BuiltRun};
-use super::submission::SubmitOutput;
 use crate::client::seen::SeenWorkerState;
+use crate::client::stored_runs::SubmitOutput;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::printing;
 use crate::console::print_header;
@@ -32,10 +42,10 @@ use crate::spec::announcement;
 use crate::spec::presets;
 
 /// A run with its step, and with everything that is uploaded for it.
-pub(super) type PlannedFleetRun = PlannedRun<Fleet, FleetSetup>;
+pub(crate) type PlannedFleetRun = PlannedRun<Fleet, FleetSetup>;
 
 /// What a fleet's run needs besides its request and its step.
-pub(super) struct FleetSetup {
+pub(crate) struct FleetSetup {
     pub(super) built: BuiltRun,
     /// The stored runs whose version of the method the workers no longer have.
     pub(super) outdated: Vec<RunId>,
@@ -256,7 +266,7 @@ impl<'a> RunPreparer<'a> {
         purpose: RunPurpose,
         messages: &mut MessageList,
     ) -> anyhow::Result<BuiltRun> {
-        let inputs = resolving::inputs(run, messages)?;
+        let inputs = built_run::inputs(run, messages)?;
         if inputs.check_before_download(&run.options, messages)? {
             // Any response proves that the coordinator is reachable and accepts the credential.
             messages.flush();

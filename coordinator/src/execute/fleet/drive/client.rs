@@ -19,13 +19,7 @@ use roundhouse_results::files::stage::STAGE_FILE;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_text::run_id::brief;
 
-use super::continuing::{self, Submitter};
-use super::following::{self, FollowedRun};
-use super::model_check::WaitPolicy;
-use super::preparing::{FleetSetup, PlannedFleetRun};
-use super::resolving::BuiltRun;
-use super::stages::StagePlanner;
-use super::{facts, history};
+use super::facts;
 use crate::client::run_files::fetch_file;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::{note, routine, warning};
@@ -35,6 +29,13 @@ use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
 use crate::execute::experiment::bill::ExperimentBill;
+use crate::execute::fleet::model_check::WaitPolicy;
+use crate::execute::fleet::plan::built_run::BuiltRun;
+use crate::execute::fleet::plan::history;
+use crate::execute::fleet::plan::stages::StagePlanner;
+use crate::execute::fleet::plan::{FleetSetup, PlannedFleetRun};
+use crate::execute::fleet::submit::{Submitter, repeat_losses};
+use crate::execute::fleet::watch::run::{FollowedRun, follow};
 use crate::plan::{Action, ModelCheck};
 use crate::request::{Fleet, FleetRequest};
 
@@ -42,14 +43,14 @@ use crate::request::{Fleet, FleetRequest};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Submits and follows the runs of an experiment.
-pub(super) struct FleetBackEnd<'a> {
-    pub(super) client: &'a CoordinatorConnection,
-    pub(super) request: &'a FleetRequest,
-    pub(super) submitter: Submitter<'a>,
+pub(crate) struct FleetBackEnd<'a> {
+    pub(crate) client: &'a CoordinatorConnection,
+    pub(crate) request: &'a FleetRequest,
+    pub(crate) submitter: Submitter<'a>,
     /// The runs that `--new` has replaced, in this command or before.
-    pub(super) superseded: BTreeSet<RunId>,
+    pub(crate) superseded: BTreeSet<RunId>,
     /// The directory into which the results are downloaded.
-    pub(super) downloads: &'a Path,
+    pub(crate) downloads: &'a Path,
 }
 
 impl BackEnd for FleetBackEnd<'_> {
@@ -149,7 +150,7 @@ impl BackEnd for FleetBackEnd<'_> {
 
     fn repeat_losses(&mut self, run: &PlannedFleetRun) -> anyhow::Result<Option<ExitCode>> {
         let spec = &run.setup.built.spec;
-        wait_for(continuing::repeat_losses(self.client, spec.run))?;
+        wait_for(repeat_losses(self.client, spec.run))?;
         Ok(Some(wait_for(self.follow_and_download(spec))?.code))
     }
 
@@ -160,7 +161,7 @@ impl BackEnd for FleetBackEnd<'_> {
 
 impl FleetBackEnd<'_> {
     /// Prints what precedes the progress of a planned run.
-    pub(super) async fn introduce(&mut self, run: &PlannedFleetRun) -> anyhow::Result<()> {
+    pub(crate) async fn introduce(&mut self, run: &PlannedFleetRun) -> anyhow::Result<()> {
         self.submitter.note_joined_budget().await?;
         if matches!(run.step.action, Action::Finished) {
             routine(format!(
@@ -175,8 +176,8 @@ impl FleetBackEnd<'_> {
     }
 
     /// Follows a run, and saves what the table and the conclusion need of it.
-    pub(super) async fn follow_and_download(&self, spec: &RunSpec) -> anyhow::Result<FollowedRun> {
-        let followed = following::follow(self.client, self.request, spec).await?;
+    pub(crate) async fn follow_and_download(&self, spec: &RunSpec) -> anyhow::Result<FollowedRun> {
+        let followed = follow(self.client, self.request, spec).await?;
         if let Some(end) = &followed.end {
             self.download(spec.run, &end.summary, spec.stage).await?;
         }
@@ -184,7 +185,7 @@ impl FleetBackEnd<'_> {
     }
 
     /// Saves a run's `summary`, with whatever else a conclusion needs.
-    pub(super) async fn download(
+    pub(crate) async fn download(
         &self,
         run: RunId,
         summary: &[u8],

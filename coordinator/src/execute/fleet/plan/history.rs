@@ -19,24 +19,24 @@ const SEARCHED_RUNS_MAX: usize = 100;
 
 /// What the specifications of an experiment's runs say, whichever model they have.
 #[derive(Default)]
-pub(super) struct ExperimentHistory {
+pub(crate) struct ExperimentHistory {
     /// The runs that `--new` has replaced. An interrupted command may have named them only in the run of another model.
-    pub(super) superseded: BTreeSet<RunId>,
+    pub(crate) superseded: BTreeSet<RunId>,
     /// The runs of external methods, the newest first.
-    pub(super) methods: Vec<(RunId, MethodId)>,
+    pub(crate) methods: Vec<(RunId, MethodId)>,
     /// The user's files that the runs have read as a variant.
-    pub(super) variant_data: BTreeSet<VariantData>,
+    pub(crate) variant_data: BTreeSet<VariantData>,
 }
 
 impl ExperimentHistory {
-    pub(super) async fn read(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn read(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<Self> {
         let mut runs = client.own_runs_in(subdirectory).await?.runs;
         runs.retain(|run| run.run.is_from_digest());
         Self::from_runs(client, &runs).await
     }
 
     /// Reads only the latest runs, since those outside an experiment can be very many.
-    pub(super) async fn read_latest(
+    pub(crate) async fn read_latest(
         client: &CoordinatorConnection,
         subdirectory: &str,
     ) -> anyhow::Result<Self> {
@@ -61,7 +61,7 @@ impl ExperimentHistory {
     }
 
     /// Finds the method that was last submitted under `name`.
-    pub(super) async fn last_method(
+    pub(crate) async fn last_method(
         &self,
         client: &CoordinatorConnection,
         name: &str,
@@ -79,13 +79,13 @@ impl ExperimentHistory {
     }
 
     /// Returns the runs that have any version of the method `name`, the newest first.
-    pub(super) fn versions_of(&self, name: &str) -> impl Iterator<Item = &(RunId, MethodId)> {
+    pub(crate) fn versions_of(&self, name: &str) -> impl Iterator<Item = &(RunId, MethodId)> {
         self.methods.iter().filter(move |(_, method)| method.name == name)
     }
 }
 
 /// Returns the methods that were tried in `subdirectory`.
-pub(super) async fn tried_methods(
+pub(crate) async fn tried_methods(
     client: &CoordinatorConnection,
     subdirectory: &str,
     superseded: &BTreeSet<RunId>,

@@ -8,24 +8,24 @@ use roundhouse_proto::RunId;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_text::run_id::brief;
 
-use super::continuing::Submitter;
-use super::preparing::FleetSetup;
+use super::Submitter;
 use crate::client::CoordinatorConnection;
 use crate::client::listing::RunScope;
 use crate::client::run_status::{hint_next_step, note_other_comparisons};
 use crate::client::seen::SeenRun;
 use crate::console::messages::{self, hint, kept, note, notice};
 use crate::execute::driver::{Driver, StartOrder};
+use crate::execute::fleet::plan::FleetSetup;
 use crate::execute::planned::CommandPlan;
 use crate::request::{Fleet, FleetOutput, FleetRequest, RunRequest};
 
 /// The pause between two requests for the progress of a comparison.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a command that does not wait gives the coordinator to continue its stored runs.
 const CONTINUING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Submits the runs and their comparison. All of it is durable when this returns.
-pub(super) async fn submit<'a>(
+pub(crate) async fn submit<'a>(
     client: &'a CoordinatorConnection,
     request: &'a FleetRequest,
     submitter: &mut Submitter<'_>,
@@ -109,7 +109,7 @@ async fn await_start(client: &CoordinatorConnection, runs: &[RunId]) -> anyhow::
 }
 
 /// What a user needs to know before leaving a comparison alone.
-pub(super) struct Handover<'a> {
+pub(crate) struct Handover<'a> {
     client: &'a CoordinatorConnection,
     request: &'a FleetRequest,
     runs: Vec<RunId>,
@@ -118,7 +118,7 @@ pub(super) struct Handover<'a> {
 
 impl Handover<'_> {
     /// Says that the comparison goes on, who can stop it, and where its conclusion will be.
-    pub(super) fn explain(&self) {
+    pub(crate) fn explain(&self) {
         if self.request.runs.iter().any(RunRequest::has_auto_baseline) {
             notice!(
                 "the coordinator finishes the comparison by itself, and pays for further stages of the baseline"

@@ -20,8 +20,8 @@ use crate::client::wait_for;
 use crate::execute::driver::facts::{RunStatus, StageOutline, StoredFacts};
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::driver::{Command, Decision, Driver, Obstacle, RunEnd, StartOrder};
-use crate::execute::fleet::facts;
-use crate::execute::fleet::stages::{DerivedStage, StagePlanner};
+use crate::execute::fleet::drive::facts;
+use crate::execute::fleet::plan::stages::{DerivedStage, StagePlanner};
 use crate::plan::ModelCheck;
 use crate::saved_runs::read_alone;
 

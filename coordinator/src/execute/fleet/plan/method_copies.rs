@@ -86,7 +86,7 @@ pub(super) fn review(copies: &MethodCopies, method: &MethodId, step: &Step) -> a
 }
 
 /// Returns the warnings about the files that the run `spec` has read, which may have been unknown when it was planned.
-pub(super) async fn review_afterwards(
+pub(crate) async fn review_afterwards(
     client: &CoordinatorConnection,
     spec: &RunSpec,
     step: &Step,

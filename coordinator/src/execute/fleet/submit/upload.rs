@@ -3,19 +3,18 @@
 use anyhow::{Context, bail};
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_dataset::BlobSpool;
-use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::{FieldReader, v1};
 use roundhouse_server::memory;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_text::run_id::brief;
-use serde::Serialize;
 use tonic::Code;
 
-use super::progress;
+use super::upload_progress;
 use crate::client::owner::user_name;
 use crate::client::run_status::{next_step, state};
 use crate::client::seen::SeenRun;
+use crate::client::stored_runs::SubmitOutput;
 use crate::client::{ClientError, ControlClient, CoordinatorConnection};
 use crate::console::messages::{self, hint, notice, warning};
 use crate::plan::reasons;
@@ -23,17 +22,6 @@ use crate::request::{Fleet, RunRequest};
 
 /// The maximum number of times to upload blobs if some stay missing, or if other runs take the id.
 const ROUNDS_MAX: u32 = 3;
-
-/// The output of `--json`.
-#[derive(Clone, Debug, Serialize)]
-pub(crate) struct SubmitOutput {
-    /// The run's id.
-    pub(crate) run: RunId,
-    /// The run directory, as reported by the coordinator.
-    pub(crate) dir: String,
-    /// Whether the run had already been submitted.
-    pub(crate) repeated: bool,
-}
 
 /// Uploads the blobs and submits the run, unless the coordinator already has it. `spec` gets the id that the run has
 /// for this owner.
@@ -95,7 +83,7 @@ pub(crate) async fn upload_and_submit(
             user: user_name().unwrap_or_default(),
         };
 
-        progress::upload_visibly(client, &blobs)
+        upload_progress::upload_visibly(client, &blobs)
             .await
             .context("send the problems")?;
         let reply = match client.call(ControlClient::submit, request).await {
@@ -177,7 +165,7 @@ fn drop_test_caveats(spec: &mut RunSpec) {
 }
 
 /// Tells the user that the run already exists, and which flags therefore had no effect.
-pub(super) fn explain_repeated(client: &CoordinatorConnection, request: &RunRequest<Fleet>, known: &SeenRun) {
+pub(crate) fn explain_repeated(client: &CoordinatorConnection, request: &RunRequest<Fleet>, known: &SeenRun) {
     let (text, next) = resubmission_messages(client, known);
     // With `--quiet` too, the user must learn that the limits and the priority were not applied.
     notice!("{text}");

@@ -6,9 +6,6 @@ use anyhow::Context as _;
 use roundhouse_core::comparison::{ComparisonEvent, ComparisonProgress, Omission};
 use roundhouse_proto::RunId;
 
-use super::back_end::FleetBackEnd;
-use super::handover::{Handover, POLL_INTERVAL};
-use super::preparing::FleetSetup;
 use crate::client::run_files::fetch_summary;
 use crate::client::seen::SeenRun;
 use crate::console::exit_code::INTERRUPTED;
@@ -17,6 +14,9 @@ use crate::console::signals::{ShutdownSignals, exit_on_unawaited_signal};
 use crate::console::verbosity;
 use crate::execute::experiment::announcing::{self, Turns};
 use crate::execute::experiment::ending::has_only_crashed;
+use crate::execute::fleet::drive::client::FleetBackEnd;
+use crate::execute::fleet::plan::FleetSetup;
+use crate::execute::fleet::submit::handover::{Handover, POLL_INTERVAL};
 use crate::execute::planned::CommandPlan;
 use crate::execute::tally::Tally;
 use crate::request::Fleet;
@@ -33,7 +33,7 @@ struct Watcher<'a, 'b> {
 }
 
 /// Follows the comparison until its driver has ended, or until the user interrupts, and downloads its results.
-pub(super) async fn watch(
+pub(crate) async fn watch(
     back_end: &mut FleetBackEnd<'_>,
     plan: &CommandPlan<Fleet, FleetSetup>,
     handover: &Handover<'_>,

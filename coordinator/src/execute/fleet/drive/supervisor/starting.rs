@@ -11,10 +11,10 @@ use super::mandate::{Mandate, Turn};
 use crate::client::wait_for;
 use crate::console::messages::notice;
 use crate::execute::driver::next_stage::WantedStage;
-use crate::execute::fleet::continuing::{continue_run, continue_source, repeat_losses};
 use crate::execute::fleet::model_check::{SampleMix, confirm};
-use crate::execute::fleet::stages::DerivedStage;
-use crate::execute::fleet::submission::upload_and_submit;
+use crate::execute::fleet::plan::stages::DerivedStage;
+use crate::execute::fleet::submit::upload::upload_and_submit;
+use crate::execute::fleet::submit::{continue_run, continue_source, repeat_losses};
 use crate::plan::reasons;
 
 impl Mandate<'_> {

@@ -1,4 +1,11 @@
-//! Submits the runs of a command so that they continue those of earlier commands, and join their budget.
+//! Submits the planned runs of a command, so that they continue those of earlier commands and join their budget.
+//!
+//! This module takes a plan. It gives runs that are stored, continued, or handed over to the coordinator. It never
+//! decides what is reused.
+
+pub(super) mod handover;
+pub mod upload;
+mod upload_progress;
 
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::record::CancelCause;
@@ -11,17 +18,18 @@ use roundhouse_proto::{Digest, RunId};
 use roundhouse_text::quote::quoted;
 use roundhouse_text::run_id::brief;
 
+use self::upload::upload_and_submit;
 use super::model_check::{self, SampleMix, WaitPolicy};
-use super::preparing::PlannedFleetRun;
-use super::submission::{SubmitOutput, upload_and_submit};
+use super::plan::PlannedFleetRun;
 use crate::client::run_status::{OUTDATED, REPLACED, is_cancelled_for_edit};
 use crate::client::seen::SeenRun;
+use crate::client::stored_runs::SubmitOutput;
 use crate::client::{ClientError, ControlClient, CoordinatorConnection};
 use crate::console::messages::{hint, note, notice, warning};
 use crate::request::{FleetRequest, Reuse};
 
 /// Submits the runs of one command.
-pub(super) struct Submitter<'a> {
+pub(crate) struct Submitter<'a> {
     client: &'a CoordinatorConnection,
     request: &'a FleetRequest,
     /// The stored run whose budget the new ones join.

@@ -5,10 +5,10 @@ use roundhouse_proto::check::CheckQuestion;
 use roundhouse_proto::{MethodSelector, RunId};
 use roundhouse_worker::external::InstalledMethod;
 
+use super::history::ExperimentHistory;
+use super::method_copies;
+use super::method_offers::{self, MethodOffers};
 use super::{FleetSetup, RunPreparer};
-use crate::execute::fleet::copies;
-use crate::execute::fleet::history::ExperimentHistory;
-use crate::execute::fleet::method::{self, MethodOffers};
 use crate::message_list::MessageList;
 use crate::plan::copies::MethodCopies;
 use crate::plan::{KnownMethod, KnownRun, Step, WantedRun, reasons};
@@ -50,7 +50,7 @@ impl RunPreparer<'_> {
             }
         };
 
-        let found = found.ok_or_else(|| method::unknown(options, name))?;
+        let found = found.ok_or_else(|| method_offers::unknown(options, name))?;
         options.choice = Some(MethodChoice::OfWorkers(found));
         Ok(())
     }
@@ -75,7 +75,7 @@ impl RunPreparer<'_> {
             id: &method.id,
             is_named: options.file().is_none(),
         };
-        let copies = copies::gather(self.client, selector, &versions).await?;
+        let copies = method_copies::gather(self.client, selector, &versions).await?;
         copies.mark(versions);
 
         let mut reply_sources =
@@ -106,7 +106,7 @@ impl RunPreparer<'_> {
         let FoundVersion {
             method, copies, own, ..
         } = version;
-        setup.file_warnings = copies::review(copies, &method.id, step)?;
+        setup.file_warnings = method_copies::review(copies, &method.id, step)?;
         // Before money is spent, the user must not have to wait for the score to see these.
         if self.request.output == FleetOutput::Follow && step.unpaid_count() > 0 {
             messages.append(setup.file_warnings.clone());
@@ -124,7 +124,7 @@ impl RunPreparer<'_> {
             reasons::note_possible_caches(&copies.own_files, messages);
         }
         if let Some(own) = own
-            && let Some(files) = copies::own_differences(own, &copies.current_files())
+            && let Some(files) = method_copies::own_differences(own, &copies.current_files())
         {
             messages.warning(format!(
                 "the workers run their own copy of the method, which differs from yours in {files}"

@@ -10,7 +10,7 @@ use crate::execute::driver::facts::{MethodHealth, RunStatus};
 use crate::execute::experiment::bill::{ExperimentBill, RunBill};
 
 /// Returns how far a run has come.
-pub(super) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow::Result<RunStatus> {
+pub(crate) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow::Result<RunStatus> {
     let seen = client.existing_run(id).await?;
     let is_stopped_by_user = seen.pause.is_some() || matches!(seen.state, RunState::Cancelled { .. });
 
@@ -40,7 +40,7 @@ pub(super) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow:
 }
 
 /// Adds up what counts against the budget of the experiment in `subdirectory`.
-pub(super) async fn spent(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<Spending> {
+pub(crate) async fn spent(client: &CoordinatorConnection, subdirectory: &str) -> anyhow::Result<Spending> {
     let mut total = Spending::default();
     let runs = client.own_runs_in(subdirectory).await?.runs;
     for run in &runs {
@@ -60,7 +60,7 @@ pub(super) async fn spent(client: &CoordinatorConnection, subdirectory: &str) ->
 }
 
 /// Returns what each run of the experiment in `subdirectory` has paid.
-pub(super) async fn bill(
+pub(crate) async fn bill(
     client: &CoordinatorConnection,
     subdirectory: &str,
 ) -> anyhow::Result<ExperimentBill> {
@@ -93,7 +93,7 @@ pub(super) async fn bill(
 
 /// Returns a budget that is used up, in the units in which a stored one has stopped any of the `planned` runs or of their
 /// later stages.
-pub(super) async fn stopping_budget(
+pub(crate) async fn stopping_budget(
     client: &CoordinatorConnection,
     subdirectory: &str,
     planned: &[RunId],
