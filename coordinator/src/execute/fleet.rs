@@ -89,6 +89,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     let mut handover = None;
     if drives_comparisons && !plan.baselines.is_empty() {
         handover = Some(handover::submit(client, request, &mut submitter, &mut plan).await?);
+        submitter.note_joined_budget().await?;
     } else if request.output != FleetOutput::Follow {
         // Without a driver, all runs start at once.
         for run in &mut plan.runs {

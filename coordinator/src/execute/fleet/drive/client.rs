@@ -142,7 +142,8 @@ impl BackEnd for FleetBackEnd<'_> {
 
     fn follow(&mut self, run: &PlannedFleetRun) -> anyhow::Result<Option<ExitCode>> {
         if !run.step.run.is_later_stage {
-            wait_for(self.introduce(run))?;
+            wait_for(self.submitter.note_joined_budget())?;
+            self.introduce(run);
         }
         let followed = wait_for(self.follow_and_download(&run.setup.built.spec))?;
         Ok(Some(followed.code))
@@ -161,8 +162,7 @@ impl BackEnd for FleetBackEnd<'_> {
 
 impl FleetBackEnd<'_> {
     /// Prints what precedes the progress of a planned run.
-    pub(crate) async fn introduce(&mut self, run: &PlannedFleetRun) -> anyhow::Result<()> {
-        self.submitter.note_joined_budget().await?;
+    pub(crate) fn introduce(&self, run: &PlannedFleetRun) {
         if matches!(run.step.action, Action::Finished) {
             routine(format!(
                 "nothing to do: run {} is already complete",
@@ -172,7 +172,6 @@ impl FleetBackEnd<'_> {
 
         let spec = &run.setup.built.spec;
         print_header(spec.lang, spec.data_set.title(), Some(&spec.session));
-        Ok(())
     }
 
     /// Follows a run, and saves what the table and the conclusion need of it.

@@ -167,7 +167,7 @@ impl Watcher<'_, '_> {
             Some(run) => {
                 if before.is_none() {
                     self.turns.announce(index, &run.step.run.name);
-                    self.back_end.introduce(run).await?;
+                    self.back_end.introduce(run);
                 }
                 self.back_end.follow_and_download(&run.setup.built.spec).await?
             }
