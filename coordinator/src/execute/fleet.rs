@@ -4,7 +4,8 @@
 //! command finds its runs by their fingerprints, even if a response was lost. The runs of an experiment take place at
 //! the same time, and the coordinator keeps them within one budget.
 //!
-//! A comparison is handed over to the coordinator, whose `supervisor` runs its driver. A waiting client only watches.
+//! This file chooses the mode of `submit`. The work is done in [`plan`], [`submit`], `watch` and [`mod@drive`], each of which
+//! uses only those before it. `model_check` serves all of them.
 
 pub mod drive;
 mod model_check;
@@ -14,7 +15,6 @@ mod watch;
 
 use std::process::ExitCode;
 
-use anyhow::Context as _;
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::shell::shell_word;
@@ -23,11 +23,14 @@ use roundhouse_text::run_id::brief;
 use self::drive::client::FleetBackEnd;
 use self::drive::facts;
 use self::plan::history::ExperimentHistory;
-use self::plan::{PlannedFleetRun, RunPreparer, method_copies};
+use self::plan::{FleetPlan, PlannedFleetRun, RunPreparer, method_copies};
 use self::submit::{Submitter, handover, open_replaced_runs, upload};
+use super::experiment::announcing;
+use super::experiment::bill::ExperimentBill;
 use super::experiment::drive;
 use super::experiment::ending::{Ending, has_only_crashed};
 use super::planned::describe_steps;
+use super::tally::Tally;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::client::stored_runs::SubmitOutput;
@@ -36,7 +39,6 @@ use crate::console::exit_code::{INTERRUPTED, WithHint as _, usage};
 use crate::console::language;
 use crate::console::messages::{note, notice, print_all, suggestion};
 use crate::console::verbosity;
-use crate::execute::experiment::announcing;
 use crate::plan::Action;
 use crate::problem_cache::ProblemCache;
 use crate::request::{FleetOutput, FleetRequest, Reuse, RunRequest};
@@ -68,63 +70,97 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         return Ok(ExitCode::SUCCESS);
     }
 
-    let mut submitter = Submitter::new(client, request, &plan.runs).await?;
+    let submitter = Submitter::new(client, request, &plan.runs).await?;
+    let is_handed_over = drives_comparisons && !plan.baselines.is_empty();
+    let waits = request.output == FleetOutput::Follow;
     if !request.is_experiment {
-        let output = submitter.submit(&mut plan.runs[0]).await?;
-        let code = report_run(client, request, &plan.runs[0].setup.built.spec, &output).await?;
-        if request.output == FleetOutput::Follow && code != INTERRUPTED.into() {
-            review_files(client, &mut plan.runs).await;
-        }
-        print_file_warnings(&mut plan.runs);
-        return Ok(code);
-    }
-
-    let earlier_bill = if request.output == FleetOutput::Follow {
-        announcing::plan(&request.subdirectory, &plan.runs);
-        Some(facts::bill(client, &request.subdirectory).await?)
+        submit_single_run(submitter, &mut plan.runs).await
+    } else if is_handed_over && waits {
+        hand_over_and_watch(submitter, plan).await
+    } else if is_handed_over {
+        hand_over_and_leave(submitter, plan).await
+    } else if waits {
+        drive_from_client(submitter, plan).await
     } else {
-        None
-    };
+        submit_all_and_leave(submitter, plan).await
+    }
+}
 
-    let mut handover = None;
-    if drives_comparisons && !plan.baselines.is_empty() {
-        handover = Some(handover::submit(client, request, &mut submitter, &mut plan).await?);
-        submitter.note_joined_budget().await?;
-    } else if request.output != FleetOutput::Follow {
-        // Without a driver, all runs start at once.
-        for run in &mut plan.runs {
-            submitter.submit(run).await?;
-        }
+/// Submits the one run of a request that is no experiment.
+async fn submit_single_run(
+    mut submitter: Submitter<'_>,
+    runs: &mut [PlannedFleetRun],
+) -> anyhow::Result<ExitCode> {
+    let Submitter { client, request, .. } = submitter;
+    let output = submitter.submit(&mut runs[0]).await?;
+
+    let code = report_run(client, request, &runs[0].setup.built.spec, &output).await?;
+    if request.output == FleetOutput::Follow && code != INTERRUPTED.into() {
+        review_files(client, runs).await;
+    }
+    print_file_warnings(runs);
+    Ok(code)
+}
+
+/// Leaves a comparison to the coordinator, and shows it until its conclusion.
+async fn hand_over_and_watch(mut submitter: Submitter<'_>, mut plan: FleetPlan) -> anyhow::Result<ExitCode> {
+    let earlier_bill = announce(&submitter, &plan).await?;
+    let handover = handover::submit(&mut submitter, &mut plan).await?;
+
+    let back_end = FleetBackEnd::new(submitter, &plan.runs)?;
+    let has_only_crashed = || has_only_crashed(&back_end, &plan);
+    let tally = watch::comparison::watch(&back_end.follower, &plan, &handover, &has_only_crashed).await?;
+    print_ending(&back_end, plan, &tally, earlier_bill).await
+}
+
+/// Leaves a comparison to the coordinator, and says where to find it.
+async fn hand_over_and_leave(mut submitter: Submitter<'_>, mut plan: FleetPlan) -> anyhow::Result<ExitCode> {
+    let handover = handover::submit(&mut submitter, &mut plan).await?;
+    handover.explain();
+    print_experiment(submitter.request, &plan.runs)
+}
+
+/// Submits each run of an experiment when its turn comes, and follows it.
+async fn drive_from_client(submitter: Submitter<'_>, mut plan: FleetPlan) -> anyhow::Result<ExitCode> {
+    let earlier_bill = announce(&submitter, &plan).await?;
+    let command = &submitter.request.command;
+
+    let mut back_end = FleetBackEnd::new(submitter, &plan.runs)?;
+    let tally = drive(&mut back_end, &mut plan, command)?;
+    print_ending(&back_end, plan, &tally, earlier_bill).await
+}
+
+/// Submits all runs of an experiment at once, since no driver is going to start them in order.
+async fn submit_all_and_leave(mut submitter: Submitter<'_>, mut plan: FleetPlan) -> anyhow::Result<ExitCode> {
+    for run in &mut plan.runs {
+        submitter.submit(run).await?;
     }
 
-    if request.output != FleetOutput::Follow {
-        submitter.note_joined_budget().await?;
-        if let Some(handover) = handover {
-            handover.explain();
-        }
-        print_experiment(request, &plan.runs)?;
-        return Ok(ExitCode::SUCCESS);
-    }
+    submitter.note_joined_budget().await?;
+    print_experiment(submitter.request, &plan.runs)
+}
 
-    let downloads = tempfile::tempdir().context("create a temporary directory")?;
-    let mut back_end = FleetBackEnd {
-        client,
-        request,
-        submitter,
-        superseded: plan.runs[0].setup.built.spec.superseded.clone(),
-        downloads: downloads.path(),
-    };
-    let tally = if let Some(handover) = &handover {
-        watch::comparison::watch(&mut back_end, &plan, handover).await?
-    } else {
-        drive(&mut back_end, &mut plan, &request.command)?
-    };
+/// Prints the plan of an experiment, and returns what its runs have paid so far.
+async fn announce(submitter: &Submitter<'_>, plan: &FleetPlan) -> anyhow::Result<ExperimentBill> {
+    let name = &submitter.request.subdirectory;
+    announcing::plan(name, &plan.runs);
+    facts::bill(submitter.client, name).await
+}
+
+/// Prints the table, the bill and the conclusion of a followed experiment, and returns the exit code.
+async fn print_ending(
+    back_end: &FleetBackEnd<'_>,
+    mut plan: FleetPlan,
+    tally: &Tally,
+    earlier_bill: ExperimentBill,
+) -> anyhow::Result<ExitCode> {
+    let FleetBackEnd { client, request, .. } = *back_end;
     if !tally.is_interrupted() {
         review_files(client, &mut plan.runs).await;
     }
     print_file_warnings(&mut plan.runs);
 
-    if verbosity::is_on_screen() && !tally.is_interrupted() && !has_only_crashed(&back_end, &plan) {
+    if verbosity::is_on_screen() && !tally.is_interrupted() && !has_only_crashed(back_end, &plan) {
         let fetch = client.command(&format!("fetch {}", shell_word(&request.subdirectory)));
         note!("`{fetch}` downloads the runs");
     }
@@ -140,9 +176,9 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         dir: None,
         answers: None,
         stopping_budget,
-        earlier_bill,
+        earlier_bill: Some(earlier_bill),
     };
-    ending.print(&back_end, &plan, &tally)
+    ending.print(back_end, &plan, tally)
 }
 
 /// Adds the warnings that show only once the runs have read their files.
@@ -241,7 +277,7 @@ async fn report_run(
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_experiment(request: &FleetRequest, runs: &[PlannedFleetRun]) -> anyhow::Result<()> {
+fn print_experiment(request: &FleetRequest, runs: &[PlannedFleetRun]) -> anyhow::Result<ExitCode> {
     for run in runs
         .iter()
         .filter(|run| matches!(run.step.action, Action::Finished))
@@ -261,5 +297,5 @@ fn print_experiment(request: &FleetRequest, runs: &[PlannedFleetRun]) -> anyhow:
         Reuse::Nothing => " and without `--new`",
     };
     suggestion!("repeat this command with `--wait`{without_new} to follow the runs and print their table");
-    Ok(())
+    Ok(ExitCode::SUCCESS)
 }

@@ -41,6 +41,9 @@ use crate::request::{Fleet, FleetOutput, FleetRequest, Reuse, RunPurpose, RunReq
 use crate::spec::announcement;
 use crate::spec::presets;
 
+/// The planned runs of a command.
+pub(crate) type FleetPlan = CommandPlan<Fleet, FleetSetup>;
+
 /// A run with its step, and with everything that is uploaded for it.
 pub(crate) type PlannedFleetRun = PlannedRun<Fleet, FleetSetup>;
 
@@ -138,7 +141,7 @@ impl<'a> RunPreparer<'a> {
     }
 
     /// Plans the request's runs and their baselines, and prints the reasons.
-    pub(super) fn plan(mut self) -> anyhow::Result<CommandPlan<Fleet, FleetSetup>> {
+    pub(super) fn plan(mut self) -> anyhow::Result<FleetPlan> {
         let requests = &self.request.runs;
         let add = |request, purpose, messages: &mut MessageList| self.add(request, purpose, messages);
         let mut runs = printing(|messages| plan_with_baselines(requests, messages, add))?;

@@ -30,8 +30,8 @@ use crate::request::{FleetRequest, Reuse};
 
 /// Submits the runs of one command.
 pub(crate) struct Submitter<'a> {
-    client: &'a CoordinatorConnection,
-    request: &'a FleetRequest,
+    pub(super) client: &'a CoordinatorConnection,
+    pub(super) request: &'a FleetRequest,
     /// The stored run whose budget the new ones join.
     budget_owner: Option<RunId>,
     must_cancel_replaced: bool,

@@ -3,27 +3,18 @@
 //! The client drives a comparison only if its coordinator is too old for that.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use roundhouse_core::limits::pricing::Spending;
-use roundhouse_core::run::{LaterStage, RunSpec};
 use roundhouse_proto::RunId;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
-use roundhouse_results::files::ledger::LEDGER_FILE;
-use roundhouse_results::files::stage::STAGE_FILE;
-use roundhouse_results::files::summary::SUMMARY_FILE;
-use roundhouse_text::run_id::brief;
 
 use super::facts;
-use crate::client::run_files::fetch_file;
 use crate::client::{CoordinatorConnection, wait_for};
-use crate::console::messages::{note, routine, warning};
-use crate::console::print_header;
+use crate::console::messages::{note, warning};
 use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
@@ -35,8 +26,8 @@ use crate::execute::fleet::plan::history;
 use crate::execute::fleet::plan::stages::StagePlanner;
 use crate::execute::fleet::plan::{FleetSetup, PlannedFleetRun};
 use crate::execute::fleet::submit::{Submitter, repeat_losses};
-use crate::execute::fleet::watch::run::{FollowedRun, follow};
-use crate::plan::{Action, ModelCheck};
+use crate::execute::fleet::watch::{ExperimentFollower, introduce};
+use crate::plan::ModelCheck;
 use crate::request::{Fleet, FleetRequest};
 
 /// The pause between two requests for the status of a method's run.
@@ -46,11 +37,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct FleetBackEnd<'a> {
     pub(crate) client: &'a CoordinatorConnection,
     pub(crate) request: &'a FleetRequest,
-    pub(crate) submitter: Submitter<'a>,
+    submitter: Submitter<'a>,
     /// The runs that `--new` has replaced, in this command or before.
-    pub(crate) superseded: BTreeSet<RunId>,
-    /// The directory into which the results are downloaded.
-    pub(crate) downloads: &'a Path,
+    superseded: BTreeSet<RunId>,
+    pub(crate) follower: ExperimentFollower<'a>,
 }
 
 impl BackEnd for FleetBackEnd<'_> {
@@ -67,7 +57,7 @@ impl BackEnd for FleetBackEnd<'_> {
     }
 
     fn results_dir(&self, run: &PlannedFleetRun) -> PathBuf {
-        self.downloads.join(brief(run.setup.built.spec.run))
+        self.follower.results_dir(run.setup.built.spec.run)
     }
 
     fn spent(&self) -> anyhow::Result<Spending> {
@@ -143,16 +133,16 @@ impl BackEnd for FleetBackEnd<'_> {
     fn follow(&mut self, run: &PlannedFleetRun) -> anyhow::Result<Option<ExitCode>> {
         if !run.step.run.is_later_stage {
             wait_for(self.submitter.note_joined_budget())?;
-            self.introduce(run);
+            introduce(run);
         }
-        let followed = wait_for(self.follow_and_download(&run.setup.built.spec))?;
+        let followed = wait_for(self.follower.follow_and_download(&run.setup.built.spec))?;
         Ok(Some(followed.code))
     }
 
     fn repeat_losses(&mut self, run: &PlannedFleetRun) -> anyhow::Result<Option<ExitCode>> {
         let spec = &run.setup.built.spec;
         wait_for(repeat_losses(self.client, spec.run))?;
-        Ok(Some(wait_for(self.follow_and_download(spec))?.code))
+        Ok(Some(wait_for(self.follower.follow_and_download(spec))?.code))
     }
 
     fn stop_runs(&mut self) -> bool {
@@ -160,52 +150,17 @@ impl BackEnd for FleetBackEnd<'_> {
     }
 }
 
-impl FleetBackEnd<'_> {
-    /// Prints what precedes the progress of a planned run.
-    pub(crate) fn introduce(&self, run: &PlannedFleetRun) {
-        if matches!(run.step.action, Action::Finished) {
-            routine(format!(
-                "nothing to do: run {} is already complete",
-                run.step.run.name
-            ));
-        }
-
-        let spec = &run.setup.built.spec;
-        print_header(spec.lang, spec.data_set.title(), Some(&spec.session));
-    }
-
-    /// Follows a run, and saves what the table and the conclusion need of it.
-    pub(crate) async fn follow_and_download(&self, spec: &RunSpec) -> anyhow::Result<FollowedRun> {
-        let followed = follow(self.client, self.request, spec).await?;
-        if let Some(end) = &followed.end {
-            self.download(spec.run, &end.summary, spec.stage).await?;
-        }
-        Ok(followed)
-    }
-
-    /// Saves a run's `summary`, with whatever else a conclusion needs.
-    pub(crate) async fn download(
-        &self,
-        run: RunId,
-        summary: &[u8],
-        stage: Option<LaterStage>,
-    ) -> anyhow::Result<()> {
-        let dir = self.downloads.join(brief(run));
-        let save = |name: &str, content: &[u8]| {
-            fs::create_dir_all(&dir)
-                .and_then(|()| fs::write(dir.join(name), content))
-                .with_context(|| format!("save {name} for the table"))
-        };
-
-        save(SUMMARY_FILE, summary)?;
-        if self.request.is_comparison() {
-            let ledger = fetch_file(self.client, run, LEDGER_FILE).await;
-            save(LEDGER_FILE, &ledger.context("fetch the ledger")?)?;
-        }
-        if let Some(stage) = &stage {
-            save(STAGE_FILE, &serde_json::to_vec(stage)?)?;
-        }
-        Ok(())
+impl<'a> FleetBackEnd<'a> {
+    /// Creates the back end for the planned `runs`.
+    pub(crate) fn new(submitter: Submitter<'a>, runs: &[PlannedFleetRun]) -> anyhow::Result<Self> {
+        let Submitter { client, request, .. } = submitter;
+        Ok(Self {
+            client,
+            request,
+            submitter,
+            superseded: runs[0].setup.built.spec.superseded.clone(),
+            follower: ExperimentFollower::new(client, request)?,
+        })
     }
 
     fn stages(&self) -> StagePlanner<'_> {

@@ -15,9 +15,8 @@ use crate::client::run_status::{hint_next_step, note_other_comparisons};
 use crate::client::seen::SeenRun;
 use crate::console::messages::{self, hint, kept, note, notice};
 use crate::execute::driver::{Driver, StartOrder};
-use crate::execute::fleet::plan::FleetSetup;
-use crate::execute::planned::CommandPlan;
-use crate::request::{Fleet, FleetOutput, FleetRequest, RunRequest};
+use crate::execute::fleet::plan::FleetPlan;
+use crate::request::{FleetOutput, FleetRequest, RunRequest};
 
 /// The pause between two requests for the progress of a comparison.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -26,11 +25,10 @@ const CONTINUING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Submits the runs and their comparison. All of it is durable when this returns.
 pub(crate) async fn submit<'a>(
-    client: &'a CoordinatorConnection,
-    request: &'a FleetRequest,
-    submitter: &mut Submitter<'_>,
-    plan: &mut CommandPlan<Fleet, FleetSetup>,
+    submitter: &mut Submitter<'a>,
+    plan: &mut FleetPlan,
 ) -> anyhow::Result<Handover<'a>> {
+    let Submitter { client, request, .. } = *submitter;
     let outlines = plan.outlines();
     let dependent = Driver::new(outlines.clone(), StartOrder::Together).dependent_runs();
 
@@ -82,6 +80,7 @@ pub(crate) async fn submit<'a>(
         hint_next_step(client, paused);
     }
 
+    submitter.note_joined_budget().await?;
     Ok(Handover {
         client,
         request,

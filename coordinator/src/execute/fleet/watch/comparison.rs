@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use roundhouse_core::comparison::{ComparisonEvent, ComparisonProgress, Omission};
 use roundhouse_proto::RunId;
 
+use super::{ExperimentFollower, introduce};
 use crate::client::run_files::fetch_summary;
 use crate::client::seen::SeenRun;
 use crate::console::exit_code::INTERRUPTED;
@@ -13,17 +14,14 @@ use crate::console::messages::{self, kept, note, notice};
 use crate::console::signals::{ShutdownSignals, exit_on_unawaited_signal};
 use crate::console::verbosity;
 use crate::execute::experiment::announcing::{self, Turns};
-use crate::execute::experiment::ending::has_only_crashed;
-use crate::execute::fleet::drive::client::FleetBackEnd;
-use crate::execute::fleet::plan::FleetSetup;
+use crate::execute::fleet::plan::FleetPlan;
 use crate::execute::fleet::submit::handover::{Handover, POLL_INTERVAL};
-use crate::execute::planned::CommandPlan;
 use crate::execute::tally::Tally;
-use crate::request::Fleet;
 
-struct Watcher<'a, 'b> {
-    back_end: &'a mut FleetBackEnd<'b>,
-    plan: &'a CommandPlan<Fleet, FleetSetup>,
+struct Watcher<'a> {
+    follower: &'a ExperimentFollower<'a>,
+    has_only_crashed: &'a dyn Fn() -> bool,
+    plan: &'a FleetPlan,
     /// The planned runs, followed by the stages that have been announced.
     runs: Vec<RunId>,
     /// The state in which each run was last shown, by its index.
@@ -33,10 +31,12 @@ struct Watcher<'a, 'b> {
 }
 
 /// Follows the comparison until its driver has ended, or until the user interrupts, and downloads its results.
+/// `has_only_crashed` says whether the methods have only crashed, in which case nothing is said about omitted runs.
 pub(crate) async fn watch(
-    back_end: &mut FleetBackEnd<'_>,
-    plan: &CommandPlan<Fleet, FleetSetup>,
+    follower: &ExperimentFollower<'_>,
+    plan: &FleetPlan,
     handover: &Handover<'_>,
+    has_only_crashed: &dyn Fn() -> bool,
 ) -> anyhow::Result<Tally> {
     let mut interrupts = ShutdownSignals::listen().context("listen for Ctrl-C")?;
     exit_on_unawaited_signal().context("listen for Ctrl-C")?;
@@ -45,7 +45,8 @@ pub(crate) async fn watch(
     note!("the coordinator finishes the comparison, with any further stages, even if you stop this command");
 
     let mut watcher = Watcher {
-        back_end,
+        follower,
+        has_only_crashed,
         plan,
         turns: Turns::new(runs.len()),
         runs,
@@ -65,7 +66,7 @@ pub(crate) async fn watch(
     Ok(watcher.tally)
 }
 
-impl Watcher<'_, '_> {
+impl Watcher<'_> {
     async fn show_all(&mut self) -> anyhow::Result<()> {
         let mut number = None;
         let mut event_count = 0;
@@ -95,7 +96,7 @@ impl Watcher<'_, '_> {
 
     /// Like the follower of a run, this waits for a lost coordinator until the user interrupts.
     async fn progress(&self) -> anyhow::Result<ComparisonProgress> {
-        let client = self.back_end.client;
+        let client = self.follower.client;
         loop {
             match client.comparison(&self.runs[..self.plan.runs.len()]).await {
                 Err(error) if error.is_transient() => {
@@ -154,7 +155,7 @@ impl Watcher<'_, '_> {
 
     /// Follows a run, unless it has been shown as it is now. Returns whether it did.
     async fn show_run(&mut self, index: usize) -> anyhow::Result<bool> {
-        let client = self.back_end.client;
+        let client = self.follower.client;
         let current = client.existing_run(self.runs[index]).await?;
 
         let progress = |run: &SeenRun| (run.as_str(), run.settled_count(), run.errors_n, run.calls_n);
@@ -167,12 +168,12 @@ impl Watcher<'_, '_> {
             Some(run) => {
                 if before.is_none() {
                     self.turns.announce(index, &run.step.run.name);
-                    self.back_end.introduce(run);
+                    introduce(run);
                 }
-                self.back_end.follow_and_download(&run.setup.built.spec).await?
+                self.follower.follow_and_download(&run.setup.built.spec).await?
             }
             None => {
-                self.back_end
+                self.follower
                     .follow_and_download(&client.spec_of(&current).await?)
                     .await?
             }
@@ -187,10 +188,10 @@ impl Watcher<'_, '_> {
 
     /// Says what was left out, and downloads the stages of earlier commands, which the conclusion also uses.
     async fn end(&mut self, omissions: &[Omission]) -> anyhow::Result<()> {
-        let FleetBackEnd { client, request, .. } = *self.back_end;
+        let ExperimentFollower { client, request, .. } = *self.follower;
 
         verbosity::turn_to_run(None);
-        let announces_omissions = !omissions.is_empty() && !has_only_crashed(self.back_end, self.plan);
+        let announces_omissions = !omissions.is_empty() && !(self.has_only_crashed)();
         for (index, omission) in (self.runs.len()..).zip(omissions) {
             if announces_omissions {
                 announcing::omission(omission, &request.command);
@@ -205,7 +206,7 @@ impl Watcher<'_, '_> {
                 && !self.runs.contains(&run.run)
             {
                 let summary = fetch_summary(client, run.run).await.context("fetch a stage")?;
-                self.back_end.download(run.run, &summary, Some(stage)).await?;
+                self.follower.download(run.run, &summary, Some(stage)).await?;
             }
         }
         Ok(())
