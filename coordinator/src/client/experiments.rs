@@ -164,6 +164,11 @@ impl SeenRun {
         self.later_stage().map_or(self.run, |stage| stage.baseline)
     }
 
+    /// Whether `run` is a stage of the baseline that this run is compared with or extends.
+    pub fn is_compared_with(&self, run: &Self) -> bool {
+        self.experiment.as_ref().and_then(|part| part.baseline) == Some(run.first_stage())
+    }
+
     /// Whether the run or its comparison may still call a model.
     pub fn may_spend(&self) -> bool {
         !self.state.is_over() || self.is_in_open_comparison()

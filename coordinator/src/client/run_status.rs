@@ -43,10 +43,16 @@ pub fn is_cancelled_for_edit(run: &SeenRun) -> bool {
     }
 }
 
+/// Whether `submit --new` has cancelled a run.
+pub fn is_replaced_by_new(run: &SeenRun) -> bool {
+    run.state.reason().contains(REPLACED)
+}
+
 /// Returns a hint on how to continue a run that has ended or is paused, or `None` if there is nothing to do.
+/// It ignores the other runs, so commands print that of `overtaken::next_step` instead.
 pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String> {
     let command = |name: &str| client.command(&format!("{name} {}", brief(run.run)));
-    if run.pause.is_some() && !run.state.is_over() {
+    if run.is_paused_by_user() {
         return Some(format!("resume the run with `{}`", command("resume")));
     }
     if run.pauses_comparison() {
@@ -83,20 +89,13 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
              workers with `{}`",
             client.command("workers")
         )),
-        RunState::Cancelled { reason } if reason.contains(REPLACED) => {
+        _ if is_replaced_by_new(run) => {
             Some("to follow the new run, repeat the experiment's command without `--new`".to_owned())
         }
         _ if is_cancelled_for_edit(run) => {
             Some("to measure this version after all, undo the edit and repeat its command".to_owned())
         }
         state => retry_hint(state, &command("retry")),
-    }
-}
-
-/// Prints the hint of [`next_step`], if there is one.
-pub fn hint_next_step(client: &CoordinatorConnection, run: &SeenRun) {
-    if let Some(next) = next_step(client, run) {
-        hint!("{next}");
     }
 }
 

@@ -205,6 +205,34 @@ impl SeenRun {
             .saturating_add(self.errors_n)
     }
 
+    /// Returns the number of samples that were generated and have no error.
+    pub fn answer_count(&self) -> u64 {
+        self.generated_n.saturating_sub(self.errors_n)
+    }
+
+    /// Whether some sample is unfinished, or has an error.
+    pub fn lacks_answers(&self) -> bool {
+        self.answer_count() < self.problems_n
+    }
+
+    /// Whether only `resume` continues the run.
+    pub fn is_paused_by_user(&self) -> bool {
+        self.pause.is_some() && !self.state.is_over()
+    }
+
+    /// Whether the run continues without a command, at the latest when its model answers again.
+    pub fn goes_on(&self) -> bool {
+        let is_under_way = matches!(
+            self.state,
+            RunState::Active
+                | RunState::Paused {
+                    cause: PauseCause::NoModel,
+                    ..
+                }
+        );
+        is_under_way && self.pause.is_none()
+    }
+
     /// Returns the unit of the budget that has paused the run, if one has.
     pub fn pausing_budget(&self) -> Option<BudgetUnit> {
         match self.state {

@@ -14,12 +14,13 @@ use roundhouse_text::run_id::brief;
 
 use crate::client::listing::RunScope;
 use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
-use crate::client::run_status::{hint_next_step, note_other_comparisons};
+use crate::client::run_status::note_other_comparisons;
 use crate::client::seen::SeenRun;
 use crate::client::table::print;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, nothing_to_do};
 use crate::console::messages::{hint, note, notice};
+use crate::execute::fleet::plan::overtaken::hint_next_step;
 use crate::flags::run_at::RUN_OR_EXPERIMENT;
 
 /// Arguments of `coordinator cancel`.
@@ -112,7 +113,9 @@ impl Cancellation<'_> {
 
         print_changed(false, &cancelled)?;
         note!("the experiment has stopped, and its results are kept");
-        hint!("to go on after all, `retry` the cancelled runs, and then repeat their command");
+        hint!(
+            "to go on after all, repeat its `submit` command with `--wait`, which says whether a run needs `retry`"
+        );
         Ok(ExitCode::SUCCESS)
     }
 
@@ -129,7 +132,7 @@ impl Cancellation<'_> {
                     "{settled} of {total} problems {} finished; the results are kept",
                     plural(settled, "is", "are")
                 );
-                hint_next_step(client, &after);
+                hint_next_step(client, &after).await;
             }
             RunState::Active | RunState::Paused { .. } => {
                 let status = client.command(&format!("status {}", brief(after.run)));

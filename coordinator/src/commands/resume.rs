@@ -9,16 +9,14 @@ use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
-use roundhouse_text::run_id::brief;
 
-use crate::client::listing::RunScope;
 use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
-use crate::client::run_status::{already_over, hint_next_step, hint_status, state};
+use crate::client::run_status::{already_over, hint_status, state};
 use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, WithHint as _, nothing_to_do, usage};
-use crate::console::messages::{hint, note, notice, suggestion, warning};
-use crate::execute::fleet::plan::overtaken::{RedundantRuns, replaced_runs};
+use crate::console::messages::{note, notice, suggestion};
+use crate::execute::fleet::plan::overtaken::{OvertakenRuns, hint_next_step, warn_of_second_bill};
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
 use crate::request::calls::{DollarAmount, dollars};
 
@@ -76,11 +74,14 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
         Target::Experiment(experiment) => return resume_all(&client, &experiment, args).await,
     };
 
+    let overtaken = OvertakenRuns::around(&client, &before).await;
+    let ends_pause = before.is_paused_by_user() && overtaken.contains(&before);
+    if ends_pause || (args.has_new_budget() && overtaken.withholds_budget_from(&before)) {
+        warn_of_second_bill(&client, &before);
+    }
+
     let after = resume(&client, &before, args, args.new_budget()).await?;
     args.of.print(&after)?;
-    if before.state != RunState::Active && after.state == RunState::Active {
-        warn_if_replaced(&client, &after).await?;
-    }
 
     let goes_on = after.state == RunState::Active || (after.state.is_over() && after.is_in_open_comparison());
     if before.pause.is_some() || before.pauses_comparison() || (args.changes_settings() && goes_on) {
@@ -100,7 +101,7 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
         }
         RunState::Complete | RunState::Incomplete { .. } | RunState::Cancelled { .. } => already_over(&after),
     };
-    hint_next_step(&client, &after);
+    hint_next_step(&client, &after).await;
     Ok(code)
 }
 
@@ -148,28 +149,31 @@ async fn resume_all(
         );
     }
 
-    let redundant = RedundantRuns::find(client, &runs).await?;
+    let overtaken = OvertakenRuns::find(client, &runs).await?;
     let budget_for = |run: &SeenRun| {
-        if redundant.contains(run) {
+        if overtaken.withholds_budget_from(run) {
             RunBudget::default()
         } else {
             args.new_budget()
         }
     };
     let is_affected = |run: &SeenRun| {
+        if run.pause.is_some() || run.pauses_comparison() {
+            return !overtaken.contains(run);
+        }
         let has_news = args.has_new_limits() || budget_for(run) != RunBudget::default();
-        let is_paused = run.pause.is_some() || run.pauses_comparison();
-        !redundant.keeps_pause(run) && (is_paused || (has_news && run.may_spend()))
+        has_news && run.may_spend()
     };
-    let resumed = experiment
-        .change(is_affected, async |run| {
-            resume(client, run, args, budget_for(run)).await
-        })
-        .await?;
+
+    // The oldest comes first, because a run stops waiting for a source that is still paused, and asks for itself.
+    let mut resumed = Vec::new();
+    for run in runs.iter().rev().filter(|run| is_affected(run)) {
+        resumed.insert(0, resume(client, run, args, budget_for(run)).await?);
+    }
     print_changed(args.of.json, &resumed)?;
 
     // The experiment gets its budget even if it has no run to continue.
-    let carries_budget = |run: &SeenRun| run.experiment.is_some() && !redundant.contains(run);
+    let carries_budget = |run: &SeenRun| run.experiment.is_some() && !overtaken.withholds_budget_from(run);
     let mut code = ExitCode::SUCCESS;
     if args.has_new_budget()
         && !resumed.iter().any(carries_budget)
@@ -182,36 +186,21 @@ async fn resume_all(
         code = experiment.nothing_to("resume");
     }
 
-    explain_remaining_stops(experiment, &redundant).await?;
+    explain_remaining_stops(experiment, &overtaken).await?;
     Ok(code)
-}
-
-/// Warns if a later run of its experiment may have the answers for which `run` is about to pay.
-async fn warn_if_replaced(client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<()> {
-    let Some(name) = &run.subdirectory else {
-        return Ok(());
-    };
-    let mut runs = client.runs(RunScope::All).await?.named(name);
-    runs.retain(|other| other.owner == run.owner);
-
-    if replaced_runs(client, &runs).await?.contains_key(&run.run) {
-        warning!("this run may pay for answers that a later run of its experiment already has");
-        hint!(
-            "to reuse those instead, run `{}`, and repeat the run's `submit` command",
-            client.command(&format!("pause {}", brief(run.run)))
-        );
-    }
-    Ok(())
 }
 
 async fn explain_remaining_stops(
     experiment: &OwnExperiment<'_>,
-    redundant: &RedundantRuns,
+    overtaken: &OvertakenRuns,
 ) -> anyhow::Result<()> {
     let runs = experiment.runs().await?;
-    redundant.explain_pauses(&runs);
+    overtaken.explain_pauses(&runs);
 
-    let mut needed = runs.iter().rev().filter(|run| !redundant.contains(run));
+    let mut needed = runs
+        .iter()
+        .rev()
+        .filter(|run| !overtaken.withholds_budget_from(run));
     match needed.find_map(SeenRun::pausing_budget) {
         Some(unit) => suggestion!(
             "to continue the runs that have reached their budget, run `{} {} MORE`",

@@ -17,6 +17,7 @@ use crate::client::run_status::hint_status;
 use crate::client::table::print_json_or;
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{hint, note};
+use crate::execute::fleet::plan::overtaken::{OvertakenRuns, warn_of_second_bill};
 use crate::flags::run_at::RunAt;
 
 /// Arguments of `coordinator retry`.
@@ -46,6 +47,10 @@ pub async fn run(args: &RetryArgs) -> anyhow::Result<ExitCode> {
         return failed::retry(&client, args, &run).await;
     }
 
+    if OvertakenRuns::around(&client, &run).await.contains(&run) {
+        warn_of_second_bill(&client, &run);
+    }
+
     let id = run.run;
     let request = v1::RetryRequest {
         run: id.into(),
@@ -64,7 +69,7 @@ pub async fn run(args: &RetryArgs) -> anyhow::Result<ExitCode> {
     }
 
     note!("retrying {}", counted(retried, "problem"));
-    if run.pause.is_some() && !run.state.is_over() {
+    if run.is_paused_by_user() {
         let resume = client.command(&format!("resume {name}"));
         hint!("the run is paused; resume it with `{resume}`");
     } else {

@@ -23,14 +23,14 @@ use crate::client::experiments::SeenComparison;
 use crate::client::find::{find, pick, short_chars};
 use crate::client::follow::unwritten_text;
 use crate::client::listing::RunScope;
-use crate::client::run_status::{damaged_lines, hint_next_step, pass_at_1, runs_table, state};
+use crate::client::run_status::{damaged_lines, pass_at_1, runs_table, state};
 use crate::client::seen::{RunList, SeenDamaged, SeenRun, SeenWorker, SeenWorkerState};
 use crate::client::snapshot::CoordinatorSnapshot;
 use crate::client::table::{print, print_json, print_json_or};
 use crate::client::{AccessOptions, CoordinatorConnection, local_runs};
 use crate::console::calls_in_progress;
 use crate::console::messages::{hint, note, suggestion};
-use crate::execute::fleet::plan::overtaken::RedundantRuns;
+use crate::execute::fleet::plan::overtaken::{OvertakenRuns, hint_next_step};
 use roundhouse_text::number::thousands;
 
 /// How long to wait for a response from each `coordinator run` process on this host. If any of them responds, the same
@@ -96,12 +96,12 @@ pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
     let experiment = client.with_own_flags(&experiments::grouped(std::slice::from_ref(&run), &list.runs));
     print_json_or(args.json, &run, &(details(&run) + &experiment))?;
     if !args.json {
-        hint_next_step(client, &run);
+        hint_next_step(client, &run).await;
     }
     Ok(())
 }
 
-/// Prints the runs that share a name, and says which of the caller's runs a later command has made redundant.
+/// Prints the runs that share a name, and says which of the caller's runs are overtaken.
 async fn print_named(args: &StatusArgs, name: &str, snapshot: CoordinatorSnapshot) -> anyhow::Result<()> {
     let client = Arc::clone(&snapshot.client);
     let own_runs = snapshot.list.own_named(name);
@@ -112,9 +112,9 @@ async fn print_named(args: &StatusArgs, name: &str, snapshot: CoordinatorSnapsho
         return Ok(());
     }
 
-    match RedundantRuns::find(&client, &own_runs).await {
-        Ok(redundant) => redundant.explain_pauses(&own_runs),
-        Err(error) => note!("cannot tell whether a later command has replaced a paused run: {error:#}"),
+    match OvertakenRuns::find(&client, &own_runs).await {
+        Ok(overtaken) => overtaken.explain_pauses(&own_runs),
+        Err(error) => note!("cannot tell whether a later command has overtaken a paused run: {error:#}"),
     }
     Ok(())
 }

@@ -254,7 +254,7 @@ async fn report_run(
         None
     };
     if let Some(known) = &known {
-        upload::explain_repeated(client, &request.runs[0], known);
+        upload::explain_repeated(client, &request.runs[0], known).await;
     }
     if request.output == FleetOutput::Follow {
         return Ok(watch::run::follow(client, request, spec).await?.code);

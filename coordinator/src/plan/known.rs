@@ -84,12 +84,8 @@ pub struct RunProgress {
     pub is_complete: bool,
     /// Whether a fleet is working on it.
     pub is_active: bool,
-    /// Whether a fleet has stopped it at its budget.
-    pub awaits_budget: bool,
-    /// Whether a user has paused it on a fleet.
-    pub is_paused_by_user: bool,
-    /// Whether it has called the model on a fleet, and not only copied samples.
-    pub has_called: bool,
+    /// Whether a fleet's run has stopped, and another has drawn some of its missing answers since.
+    pub is_overtaken: bool,
     /// The progress of each sample. A fleet does not report that.
     pub sessions: Option<Vec<SessionProgress>>,
     /// The models that have answered, as far as they are known.
@@ -237,6 +233,24 @@ impl KnownRun {
             name: one_line(&self.name, NAME_CHARS_MAX),
             samples: (shared_count < questions.count()).then_some(shared_count),
         }
+    }
+
+    /// Returns the number of paid questions for which a run like this one could take the answers of `other`.
+    pub fn count_combinable_with(&self, other: &Self) -> usize {
+        let is_paid = self.extraction_version.is_some();
+        let has_same_origin = self.method_number() == other.method_number()
+            && !self.differs_in(other, &[Aspect::Server, Aspect::Checkpoint]);
+
+        if is_paid && has_same_origin {
+            self.questions.count_shared_with(&other.questions)
+        } else {
+            0
+        }
+    }
+
+    /// Returns the version of its external method.
+    pub(super) fn method_number(&self) -> Option<u32> {
+        self.method.as_ref().map(|method| method.number)
     }
 
     /// Whether a larger selection of the same data could take samples from both runs.

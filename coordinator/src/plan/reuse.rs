@@ -31,7 +31,7 @@ pub(super) fn choose(
     // A run that has drawn nothing would show today's method under the number of another version.
     let is_misnumbered = |candidate: &Candidate<'_>| {
         let is_empty = candidate.progress.is_some_and(|progress| progress.answers == 0);
-        is_empty && version_of(candidate.run) != version_of(&wanted.run)
+        is_empty && candidate.run.method_number() != wanted.run.method_number()
     };
     let mut candidates = candidates.to_vec();
     candidates.retain(|candidate| !is_misnumbered(candidate));
@@ -108,15 +108,11 @@ fn find_same<'a>(wanted: &KnownRun, candidates: &[Candidate<'a>]) -> Option<Cand
             differs_in(Aspect::Incidental),
             Reverse(candidate.answers()),
             Reverse(replaced_unix_us),
-            Reverse(version_of(run)),
+            Reverse(run.method_number()),
         )
     };
 
     candidates.iter().copied().filter(is_same).min_by_key(distance)
-}
-
-fn version_of(run: &KnownRun) -> Option<u32> {
-    run.method.as_ref().map(|method| method.number)
 }
 
 /// Whether a new run takes the place of the `same` one.
@@ -131,30 +127,14 @@ fn is_replaced(
         return false;
     }
 
-    let mut rivals = candidates.to_vec();
-    match scope {
-        ReuseScope::SamplesAlsoForStoredRuns => {}
-        ReuseScope::Samples => rivals.retain(|rival| may_have_overtaken_on_fleet(*rival, same)),
-        ReuseScope::WholeRuns => rivals.clear(),
-    }
-
-    has_outdated_verdicts(same, &wanted.run) || (wanted.is_paid && is_overtaken(same, &wanted.run, &rivals))
-}
-
-/// Whether `rival` has gone on while `run` stood still. A fleet does not say which samples a run has, but a run has already
-/// taken those of the runs before it.
-fn may_have_overtaken_on_fleet(rival: Candidate<'_>, run: Candidate<'_>) -> bool {
-    let Some((ours, theirs)) = run.progress.zip(rival.progress) else {
-        return false;
-    };
-    let has_gone_on = if ours.is_paused_by_user {
-        // A repeated command must not undo the pause of a whole experiment.
-        theirs.has_called && !theirs.is_paused_by_user
-    } else {
-        ours.awaits_budget && theirs.answers > 0
+    let may_be_overtaken = match scope {
+        ReuseScope::SamplesAlsoForStoredRuns => true,
+        ReuseScope::Samples => same.progress.is_some_and(|progress| progress.is_overtaken),
+        ReuseScope::WholeRuns => false,
     };
 
-    has_gone_on && rival.run.started.unix_us > run.run.started.unix_us
+    has_outdated_verdicts(same, &wanted.run)
+        || (wanted.is_paid && may_be_overtaken && is_overtaken(same, &wanted.run, candidates))
 }
 
 /// Whether another interpreter or compiler has judged the run, or other libraries have made an import fail.

@@ -11,7 +11,7 @@ use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::record::CancelCause;
 use roundhouse_core::run::{RunSource, RunSpec};
 use roundhouse_core::runs::error_cause::RetryScope;
-use roundhouse_core::views::status::{PauseCause, RunState};
+use roundhouse_core::views::status::RunState;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
 use roundhouse_proto::{Digest, RunId};
@@ -198,15 +198,7 @@ async fn cancel_outdated(client: &CoordinatorConnection, outdated: &[RunId]) -> 
         let Some(known) = client.run(run).await? else {
             continue;
         };
-        let goes_on = matches!(
-            known.state,
-            RunState::Active
-                | RunState::Paused {
-                    cause: PauseCause::NoModel,
-                    ..
-                }
-        );
-        if !goes_on || known.pause.is_some() || known.generated_n == known.problems_n {
+        if !known.goes_on() || known.generated_n == known.problems_n {
             continue;
         }
 

@@ -14,7 +14,7 @@ pub(crate) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow:
     let seen = client.existing_run(id).await?;
     let is_stopped_by_user = seen.pause.is_some() || matches!(seen.state, RunState::Cancelled { .. });
 
-    let finished = seen.generated_n.saturating_sub(seen.errors_n);
+    let finished = seen.answer_count();
     let lacks_model = matches!(
         seen.state,
         RunState::Paused {

@@ -1,62 +1,160 @@
-//! Finds the open runs of an experiment that would pay again for what a later command has measured.
+//! Finds the stopped runs that would pay again for answers that another run has drawn since.
+//!
+//! A run's sources are fixed when it is created, so an *overtaken* run cannot take those answers. A repeated `submit`
+//! replaces it with a run that takes the samples of both. Every command that could wake a run, or hint at waking it, asks
+//! [`find_overtakings`]. The result is never stored, because it changes with the other run's first call.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_core::run::fingerprint::RunRelation;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::RunId;
 use roundhouse_text::run_id::brief;
 
 use crate::client::CoordinatorConnection;
+use crate::client::listing::RunScope;
+use crate::client::run_status;
 use crate::client::seen::SeenRun;
-use crate::console::messages::{hint, notice};
+use crate::console::messages::{hint, notice, warning};
 use crate::plan::KnownRun;
 
-/// The runs that a later command has enlarged or replaced.
-pub(crate) struct RedundantRuns {
-    runs: BTreeSet<RunId>,
-    /// Those of the `runs` that a user has paused, and whose later run is not paused.
-    kept_pauses: BTreeSet<RunId>,
+/// A stopped run, and another one that may have some of its missing answers.
+pub(super) struct Overtaking<'a> {
+    pub(super) run: &'a SeenRun,
+    pub(super) by: &'a SeenRun,
 }
 
-impl RedundantRuns {
-    /// Searches the `runs` of one owner's experiment, which has the newest first.
-    pub(crate) async fn find(client: &CoordinatorConnection, runs: &[SeenRun]) -> anyhow::Result<Self> {
-        let replaced = replaced_runs(client, runs).await?;
-        // Runs that were paused together have not overtaken each other.
-        let keeps_pause = |run: &&SeenRun| {
-            run.pause.is_some() && replaced.get(&run.run).is_some_and(|later| later.pause.is_none())
-        };
+/// Finds out which of one owner's `runs` under one name have overtaken each other.
+pub(super) async fn find_overtakings<'a>(
+    client: &CoordinatorConnection,
+    runs: &'a [SeenRun],
+) -> anyhow::Result<Vec<Overtaking<'a>>> {
+    let mut known = BTreeMap::new();
+    let mut found = Vec::new();
 
-        Ok(Self {
-            runs: enlarged_runs(runs, replaced.keys().copied().collect()),
-            kept_pauses: runs.iter().filter(keeps_pause).map(|run| run.run).collect(),
-        })
+    // `--new` asks for separate answers. Outside an experiment, it gives its run a random id.
+    let runs = runs
+        .iter()
+        .filter(|run| run.run.is_from_digest() && !run_status::is_replaced_by_new(run));
+    for run in runs.clone().filter(|run| !run.goes_on() && run.lacks_answers()) {
+        for by in runs.clone().filter(|by| by.model == run.model) {
+            for one in [run, by] {
+                if let Entry::Vacant(entry) = known.entry(one.run) {
+                    entry.insert(KnownRun::new("", &client.spec_of(one).await?));
+                }
+            }
+
+            let overtaking = Overtaking { run, by };
+            if overtaking.has_happened(&known[&run.run], &known[&by.run]) {
+                found.push(overtaking);
+            }
+        }
+    }
+    Ok(found)
+}
+
+impl Overtaking<'_> {
+    /// Decides by counts, since a fleet does not say which samples a run has. `ours` describes `run`, and `theirs` `by`.
+    ///
+    /// In case of doubt, a run is overtaken: replacing it costs no call.
+    fn has_happened(&self, ours: &KnownRun, theirs: &KnownRun) -> bool {
+        let Self { run, by } = self;
+        let shared_count = ours.count_combinable_with(theirs) as u64;
+
+        if theirs.started.unix_us <= ours.started.unix_us {
+            // An earlier run may have gone on after this one had copied its samples.
+            let is_source = ours.sources.iter().any(|source| source.run == by.run);
+            let has_yet_to_copy = run.generated_n == 0 && !run.state.is_over();
+            let has_more = by.answer_count() + shared_count > by.problems_n + run.answer_count();
+            return is_source && has_more && !has_yet_to_copy;
+        }
+
+        // A later run waits for the samples of an active one, but asks for those of a stopped one itself.
+        let is_about_to_ask = by.goes_on() && by.lacks_answers() && run.state.is_at_rest();
+        let were_paused_together =
+            run.is_paused_by_user() && by.is_paused_by_user() && run.answer_count() >= shared_count;
+        // Otherwise a sample that always ends in an error would make a new run with every command.
+        let may_share_errors = matches!(run.state, RunState::Incomplete { .. }) && by.lacks_answers();
+
+        shared_count > 0 && (by.calls_n > 0 || is_about_to_ask) && !were_paused_together && !may_share_errors
+    }
+}
+
+/// The runs under one name that no command wakes, unless it names their ids.
+#[derive(Default)]
+pub(crate) struct OvertakenRuns {
+    overtaken: BTreeSet<RunId>,
+    /// The runs that get no higher budget: those that are overtaken or enlarged, and the others in their comparisons.
+    unfunded: BTreeSet<RunId>,
+}
+
+impl OvertakenRuns {
+    /// Searches one owner's `runs` under one name, which has the newest first.
+    pub(crate) async fn find(client: &CoordinatorConnection, runs: &[SeenRun]) -> anyhow::Result<Self> {
+        let overtakings = find_overtakings(client, runs).await?;
+        let overtaken: BTreeSet<RunId> = overtakings.iter().map(|found| found.run.run).collect();
+
+        let mut unfunded = overtaken.clone();
+        for (index, run) in runs.iter().enumerate() {
+            // A method still needs its baseline if another method has a larger one.
+            let is_baseline = runs.iter().any(|method| method.is_compared_with(run));
+            if !is_baseline && runs[..index].iter().any(|later| enlarges(later, run)) {
+                unfunded.insert(run.run);
+            }
+        }
+
+        // The coordinator passes a run's budget on to all runs of its newest open comparison.
+        let stopped_comparisons: BTreeSet<_> = runs
+            .iter()
+            .filter(|run| unfunded.contains(&run.run))
+            .flat_map(|run| comparisons_of(run, runs))
+            .collect();
+        for run in runs {
+            let funded_with = comparisons_of(run, runs).max();
+            if funded_with.is_some_and(|comparison| stopped_comparisons.contains(&comparison)) {
+                unfunded.insert(run.run);
+            }
+        }
+        Ok(Self { overtaken, unfunded })
+    }
+
+    /// Searches the runs with the name and the owner of `run`. This only serves messages, so a failure finds no run.
+    pub(crate) async fn around(client: &CoordinatorConnection, run: &SeenRun) -> Self {
+        let list = client.runs(RunScope::All).await.unwrap_or_default();
+        let mut runs = list.named(run.subdirectory.as_deref().unwrap_or_default());
+        runs.retain(|other| other.owner == run.owner);
+
+        match Self::find(client, &runs).await {
+            // A run that is only enlarged pays nothing twice.
+            Ok(found) if !found.overtaken.is_empty() => found,
+            _ => Self::default(),
+        }
     }
 
     pub(crate) fn contains(&self, run: &SeenRun) -> bool {
-        self.runs.contains(&run.run)
+        self.overtaken.contains(&run.run)
     }
 
-    /// Whether a user's pause of `run` remains when its experiment is resumed.
-    pub(crate) fn keeps_pause(&self, run: &SeenRun) -> bool {
-        self.kept_pauses.contains(&run.run)
+    /// Whether `resume` with the experiment's name gives `run` no new budget.
+    pub(crate) fn withholds_budget_from(&self, run: &SeenRun) -> bool {
+        self.unfunded.contains(&run.run)
+    }
+
+    fn leaves_stopped(&self, run: &SeenRun) -> bool {
+        self.contains(run) || (self.withholds_budget_from(run) && run.pausing_budget().is_some())
     }
 
     /// Names those of the `runs` that resuming their experiment does not continue, even with a higher budget.
     pub(crate) fn explain_pauses(&self, runs: &[SeenRun]) {
-        let stays_paused =
-            |run: &&SeenRun| self.keeps_pause(run) || (self.contains(run) && run.pausing_budget().is_some());
         let names: Vec<String> = runs
             .iter()
-            .filter(stays_paused)
+            .filter(|run| !run.state.is_over() && self.leaves_stopped(run))
             .map(|run| brief(run.run))
             .collect();
 
         if !names.is_empty() {
             notice!(
-                "these runs stay paused, because a later command has enlarged or replaced them: {}",
+                "these runs stay paused, because another command has enlarged or overtaken them or their comparison: {}",
                 names.join(", ")
             );
             hint!("to finish one of them without paying twice, repeat its `submit` command");
@@ -64,79 +162,50 @@ impl RedundantRuns {
     }
 }
 
-/// Maps each open run to a later run that has taken its place, or has asked some of its questions. `runs` has the newest first.
-pub(crate) async fn replaced_runs<'a>(
-    client: &CoordinatorConnection,
-    runs: &'a [SeenRun],
-) -> anyhow::Result<BTreeMap<RunId, &'a SeenRun>> {
-    // The runs of an ablation all look alike, so each specification is downloaded only once.
-    let mut known = BTreeMap::new();
-    let mut replaced = BTreeMap::new();
-
-    for (index, run) in runs.iter().enumerate().filter(|(_, run)| run.may_spend()) {
-        for later in runs[..index].iter().filter(|later| may_replace(later, run)) {
-            for one in [later, run] {
-                if let Entry::Vacant(entry) = known.entry(one.run) {
-                    let spec = client.spec_of(one).await?;
-                    entry.insert(KnownRun::new(&brief(one.run), &spec));
-                }
-            }
-
-            let ours = &known[&run.run];
-            let theirs = &known[&later.run];
-            let is_same = theirs.fingerprints.relation_to(&ours.fingerprints) == RunRelation::Same;
-            // A run that waits for the samples of another has made no call yet.
-            let may_be_overtaken = later.calls_n > 0 && run.generated_n < run.problems_n;
-            if is_same || (may_be_overtaken && ours.questions.count_shared_with(&theirs.questions) > 0) {
-                replaced.insert(run.run, later);
-                // A later run that is not paused decides whether this one keeps its pause.
-                if later.pause.is_none() {
-                    break;
-                }
-            }
-        }
-    }
-    Ok(replaced)
+/// Warns that `run` is about to pay for answers that another run has.
+pub(crate) fn warn_of_second_bill(client: &CoordinatorConnection, run: &SeenRun) {
+    warning!("this run or its comparison may pay for answers that another run of its experiment already has");
+    hint!("{}", cancel_and_repeat(client, run));
 }
 
-/// Whether `later` could have the questions of `run`, as far as the list of runs shows that.
-fn may_replace(later: &SeenRun, run: &SeenRun) -> bool {
-    let method_of = |run: &SeenRun| Some(run.experiment.as_ref()?.method.clone());
+/// Returns a hint on how to continue a stopped run without paying twice, or `None` if there is nothing to do.
+pub(crate) async fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String> {
+    let plain_step = run_status::next_step(client, run)?;
 
-    later.model == run.model
-        && method_of(later) == method_of(run)
-        && !matches!(later.state, RunState::Cancelled { .. })
+    Some(if !OvertakenRuns::around(client, run).await.leaves_stopped(run) {
+        plain_step
+    } else if run.is_paused_by_user() {
+        // A repeated command alone would not end the pause of a whole experiment.
+        cancel_and_repeat(client, run)
+    } else {
+        "to reuse the answers of the other runs, repeat this run's `submit` command, with enough budget; `resume` or \
+         `retry` with its id may pay for them again"
+            .to_owned()
+    })
 }
 
-/// Returns the runs that a later command has enlarged or `replaced`, with the baselines and stages that only they need. They
-/// would pay for the same problems again. `runs` has the newest first.
-fn enlarged_runs(runs: &[SeenRun], replaced: BTreeSet<RunId>) -> BTreeSet<RunId> {
-    let baseline_of = |run: &SeenRun| run.experiment.as_ref()?.baseline;
-    let is_sampling = |run: &SeenRun| {
-        runs.iter()
-            .any(|other| baseline_of(other) == Some(run.first_stage()))
-    };
-    let (sampling, measured): (Vec<&SeenRun>, Vec<&SeenRun>) = runs.iter().partition(|run| is_sampling(run));
-
-    let mut enlarged = replaced;
-    for (index, run) in measured.iter().enumerate() {
-        if measured[..index].iter().any(|later| enlarges(later, run)) {
-            enlarged.insert(run.run);
-        }
+/// Prints the hint of [`next_step`], if there is one.
+pub(crate) async fn hint_next_step(client: &CoordinatorConnection, run: &SeenRun) {
+    if let Some(next) = next_step(client, run).await {
+        hint!("{next}");
     }
-
-    for run in sampling {
-        let mut methods = measured
-            .iter()
-            .filter(|method| baseline_of(method) == Some(run.first_stage()))
-            .peekable();
-        if methods.peek().is_some() && methods.all(|method| enlarged.contains(&method.run)) {
-            enlarged.insert(run.run);
-        }
-    }
-    enlarged
 }
 
+fn cancel_and_repeat(client: &CoordinatorConnection, run: &SeenRun) -> String {
+    format!(
+        "to reuse the answers of the other runs, run `{}`, and then repeat this run's `submit` command",
+        client.command(&format!("cancel {}", brief(run.run)))
+    )
+}
+
+/// Returns the comparisons that have `run`, each as whether it is open, and its number.
+fn comparisons_of(run: &SeenRun, runs: &[SeenRun]) -> impl Iterator<Item = (bool, i64)> {
+    runs.iter()
+        .filter(|method| method.run == run.run || method.is_compared_with(run))
+        .filter_map(|method| Some((method.is_in_open_comparison(), method.comparison()?.number)))
+}
+
+/// Whether `later` measures the method of `run` on more problems.
 fn enlarges(later: &SeenRun, run: &SeenRun) -> bool {
     let parts = later.experiment.as_ref().zip(run.experiment.as_ref());
     parts.is_some_and(|(ours, theirs)| ours.method == theirs.method)

@@ -9,6 +9,7 @@ use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_text::run_id::brief;
 
 use super::built_run::BuiltRun;
+use super::overtaken::find_overtakings;
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::message_list::MessageList;
@@ -97,8 +98,16 @@ impl FleetPlanner {
         let related: Vec<SeenRun> = unread
             .extract_if(.., |run| resembles(run) || versions.contains(&run.run))
             .collect();
+
+        let mut overtakings = find_overtakings(client, &related).await?;
+        // A repeated command must not undo the pause of a whole experiment.
+        overtakings.retain(|found| !(found.run.is_paused_by_user() && found.by.is_paused_by_user()));
         for run in &related {
-            self.read_run(client, run).await?;
+            let progress = RunProgress {
+                is_overtaken: overtakings.iter().any(|found| found.run.run == run.run),
+                ..progress_of(run)
+            };
+            self.read_run(client, run, progress).await?;
         }
 
         // A new model takes the version of the extraction from the experiment's other runs.
@@ -109,21 +118,17 @@ impl FleetPlanner {
                 .all(|stored| stored.run.extraction_version.is_none())
             && let Some(run) = self.unread.as_mut().and_then(Vec::pop)
         {
-            self.read_run(client, &run).await?;
+            self.read_run(client, &run, progress_of(&run)).await?;
         }
         Ok(())
     }
 
-    async fn read_run(&mut self, client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<()> {
-        let progress = RunProgress {
-            answers: run.generated_n.saturating_sub(run.errors_n),
-            is_complete: run.state == RunState::Complete,
-            is_active: run.state == RunState::Active,
-            awaits_budget: run.pausing_budget().is_some(),
-            is_paused_by_user: run.pause.is_some(),
-            has_called: run.calls_n > 0,
-            ..RunProgress::default()
-        };
+    async fn read_run(
+        &mut self,
+        client: &CoordinatorConnection,
+        run: &SeenRun,
+        progress: RunProgress,
+    ) -> anyhow::Result<()> {
         let mut spec = client.spec_of(run).await?;
         // `coordinator priority` may have changed it.
         spec.priority = run.priority;
@@ -297,5 +302,14 @@ impl FleetPlanner {
                 ));
             }
         }
+    }
+}
+
+fn progress_of(run: &SeenRun) -> RunProgress {
+    RunProgress {
+        answers: run.answer_count(),
+        is_complete: run.state == RunState::Complete,
+        is_active: run.state == RunState::Active,
+        ..RunProgress::default()
     }
 }

@@ -11,11 +11,12 @@ use roundhouse_text::run_id::brief;
 use super::Submitter;
 use crate::client::CoordinatorConnection;
 use crate::client::listing::RunScope;
-use crate::client::run_status::{hint_next_step, note_other_comparisons};
+use crate::client::run_status::note_other_comparisons;
 use crate::client::seen::SeenRun;
 use crate::console::messages::{self, hint, kept, note, notice};
 use crate::execute::driver::{Driver, StartOrder};
 use crate::execute::fleet::plan::FleetPlan;
+use crate::execute::fleet::plan::overtaken::hint_next_step;
 use crate::request::{FleetOutput, FleetRequest, RunRequest};
 
 /// The pause between two requests for the progress of a comparison.
@@ -77,7 +78,7 @@ pub(crate) async fn submit<'a>(
             "the comparison gets no further stages or repeats while run {} is paused",
             brief(paused.run)
         );
-        hint_next_step(client, paused);
+        hint_next_step(client, paused).await;
     }
 
     submitter.note_joined_budget().await?;

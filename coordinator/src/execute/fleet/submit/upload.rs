@@ -12,11 +12,12 @@ use tonic::Code;
 
 use super::upload_progress;
 use crate::client::owner::user_name;
-use crate::client::run_status::{next_step, state};
+use crate::client::run_status::state;
 use crate::client::seen::SeenRun;
 use crate::client::stored_runs::SubmitOutput;
 use crate::client::{ClientError, ControlClient, CoordinatorConnection};
 use crate::console::messages::{self, hint, notice, warning};
+use crate::execute::fleet::plan::overtaken::next_step;
 use crate::plan::reasons;
 use crate::request::{Fleet, RunRequest};
 
@@ -165,8 +166,12 @@ fn drop_test_caveats(spec: &mut RunSpec) {
 }
 
 /// Tells the user that the run already exists, and which flags therefore had no effect.
-pub(crate) fn explain_repeated(client: &CoordinatorConnection, request: &RunRequest<Fleet>, known: &SeenRun) {
-    let (text, next) = resubmission_messages(client, known);
+pub(crate) async fn explain_repeated(
+    client: &CoordinatorConnection,
+    request: &RunRequest<Fleet>,
+    known: &SeenRun,
+) {
+    let (text, next) = resubmission_messages(client, known).await;
     // With `--quiet` too, the user must learn that the limits and the priority were not applied.
     notice!("{text}");
     hint!("{next}");
@@ -200,14 +205,14 @@ pub(crate) fn explain_repeated(client: &CoordinatorConnection, request: &RunRequ
 }
 
 /// Returns the note and the hint for a run that was already submitted.
-fn resubmission_messages(client: &CoordinatorConnection, known: &SeenRun) -> (String, String) {
+async fn resubmission_messages(client: &CoordinatorConnection, known: &SeenRun) -> (String, String) {
     let before = format!("run {} was submitted before", brief(known.run));
     let another = "start another run with `submit --new`";
     if !known.state.is_at_rest() {
         return (before, another.to_owned());
     }
 
-    let hint = match next_step(client, known) {
+    let hint = match next_step(client, known).await {
         Some(next) => format!("{next}; {another}"),
         None => another.to_owned(),
     };
@@ -325,7 +330,7 @@ mod tests {
             if !matches!(state, RunState::Active | RunState::Complete) {
                 status.reason = "why".to_owned();
             }
-            let messages = resubmission_messages(&client, &status.try_into().unwrap());
+            let messages = resubmission_messages(&client, &status.try_into().unwrap()).await;
             let before = format!("run {run} was submitted before");
             assert_eq!(
                 messages,

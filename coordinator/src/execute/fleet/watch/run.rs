@@ -14,7 +14,7 @@ use roundhouse_text::run_id::brief;
 
 use crate::client::CoordinatorConnection;
 use crate::client::follow::{RunFollower, to_the_end};
-use crate::client::run_status::{next_step, state};
+use crate::client::run_status::state;
 use crate::client::seen::SeenRun;
 use crate::console::crashes::CrashedRun;
 use crate::console::exit_code::{self, INTERRUPTED};
@@ -23,6 +23,7 @@ use crate::console::run_printer::RunPrinter;
 use crate::console::signals::ShutdownSignals;
 use crate::console::{ProgressCounts, ProgressDisplay, RunConsole, verbosity};
 use crate::execute::experiment::ending::reports_budget;
+use crate::execute::fleet::plan::overtaken::next_step;
 use crate::request::{FleetRequest, Reuse};
 
 /// How following a run has ended.
@@ -120,7 +121,7 @@ async fn print_until_end(
             });
             exit_code::INCOMPLETE.into()
         }
-        None => explain_end(client, request, run, results.figures.pass_at_1()),
+        None => explain_end(client, request, run, results.figures.pass_at_1()).await,
     };
     Ok(FollowedRun {
         code,
@@ -132,7 +133,7 @@ async fn print_until_end(
 }
 
 /// Says why a run is unfinished, if it is, and returns the exit code.
-fn explain_end(
+async fn explain_end(
     client: &CoordinatorConnection,
     request: &FleetRequest,
     run: &SeenRun,
@@ -149,6 +150,7 @@ fn explain_end(
         return exit_code::INCOMPLETE.into();
     }
 
-    let unfinished = (run.state != RunState::Complete).then(|| (state(run), next_step(client, run)));
+    let next = next_step(client, run).await;
+    let unfinished = (run.state != RunState::Complete).then(|| (state(run), next));
     exit_code::for_run(unfinished, pass_at_1, request.runs[0].fail_under)
 }
