@@ -24,12 +24,34 @@ pub struct Fleet {
     pub url: String,
     /// The directory in which workers start. At first, it is the cluster's working directory.
     pub worker_dir: PathBuf,
+    /// The executables of the processes that start from now on.
+    pub programs: FleetPrograms,
     coordinator: Option<LoggedProcess>,
     coordinators_n: usize,
     /// A command prefix that wraps the coordinator, such as `nsenter` with its arguments.
     coordinator_prefix: Vec<String>,
     coordinator_flags: Vec<String>,
     workers: Vec<FleetWorker>,
+}
+
+/// The executable for each role in a cluster. By default, all are built from this checkout.
+pub struct FleetPrograms {
+    /// The `coordinator` executable that runs commands such as `submit`.
+    pub client: PathBuf,
+    /// The `coordinator` executable that serves the cluster.
+    pub coordinator: PathBuf,
+    /// The `worker` executable.
+    pub worker: PathBuf,
+}
+
+impl Default for FleetPrograms {
+    fn default() -> Self {
+        Self {
+            client: coordinator(),
+            coordinator: coordinator(),
+            worker: worker(),
+        }
+    }
 }
 
 /// A worker, with everything needed to restart it.
@@ -107,6 +129,14 @@ impl Fleet {
         fleet
     }
 
+    /// Starts a coordinator on a free port, in a cluster that runs the given executables.
+    pub fn start_with_programs(programs: FleetPrograms) -> Self {
+        let mut fleet = Self::without_processes(TestDir::new(), &[], &[]);
+        fleet.programs = programs;
+        fleet.start_coordinator("127.0.0.1:0", &[], &[]);
+        fleet
+    }
+
     /// Starts a coordinator on `address`, and does not wait for it, since it may become a standby.
     pub fn spawn_at(place: TestDir, address: SocketAddr, flags: &[&str]) -> Self {
         let mut fleet = Self::without_processes(place, &[], flags);
@@ -131,6 +161,7 @@ impl Fleet {
             worker_dir: place.path().to_owned(),
             place,
             url: String::new(),
+            programs: FleetPrograms::default(),
             coordinator: None,
             coordinators_n: 0,
             coordinator_prefix: prefix.to_vec(),
@@ -151,10 +182,10 @@ impl Fleet {
             .path()
             .join(format!("coordinator-{}.log", self.coordinators_n));
         let mut command = match self.coordinator_prefix.split_first() {
-            None => self.place.command(&coordinator()),
+            None => self.place.command(&self.programs.coordinator),
             Some((program, words)) => {
                 let mut command = self.place.command(Path::new(program));
-                command.args(words).arg(coordinator());
+                command.args(words).arg(&self.programs.coordinator);
                 command
             }
         };
@@ -321,7 +352,7 @@ impl Fleet {
         environment: &[(String, String)],
     ) -> LoggedProcess {
         let log = self.place.path().join(format!("worker-{n}-{start}.log"));
-        let mut command = self.place.command(&worker());
+        let mut command = self.place.command(&self.programs.worker);
         let environment = environment.iter().map(|(name, value)| (name, value));
         command.current_dir(&self.worker_dir).args(args).envs(environment);
         LoggedProcess::start(command, log)
@@ -403,7 +434,7 @@ impl Fleet {
 
     /// Runs a client command against this coordinator in the working directory `dir`, and waits for it to exit.
     pub fn client_in(&self, dir: &Path, args: &[&str]) -> ProcessOutput {
-        let mut command = self.place.command(&coordinator());
+        let mut command = self.place.command(&self.programs.client);
         command
             .current_dir(dir)
             .args(args)
@@ -417,7 +448,7 @@ impl Fleet {
         let file =
             |kind: &str| File::create(self.place.path().join(format!("{name}.{kind}"))).expect("a new file");
         self.place
-            .command(&coordinator())
+            .command(&self.programs.client)
             .args(args)
             .args(self.connection_flags("admin"))
             .stdout(file("out"))
