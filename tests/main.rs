@@ -22,4 +22,5 @@ mod recovery;
 mod runs;
 mod simulation;
 mod stored;
+mod stories;
 mod tidy;
