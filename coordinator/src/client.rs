@@ -33,6 +33,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use roundhouse_core::runs::error_cause::RetryScope;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
 use roundhouse_proto::wire::{WireError, v1};
@@ -353,6 +354,15 @@ impl CoordinatorConnection {
             }) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Reopens the samples of `run` that were cancelled or have an error within `scope`, and returns their number.
+    pub(crate) async fn retry(&self, run: RunId, scope: RetryScope) -> Result<u64, ClientError> {
+        let request = v1::RetryRequest {
+            run: run.into(),
+            keeps_crashes: scope == RetryScope::Losses,
+        };
+        Ok(self.call(ControlClient::retry, request).await?.problems_n)
     }
 
     /// Lists the workers, sorted by name.

@@ -101,12 +101,8 @@ pub enum ReuseScope {
     /// Only those of a run with exactly the same questions.
     #[default]
     WholeRuns,
-    /// Any that match. A new run replaces one that waits for a budget, if a later run may have samples that it lacks.
-    /// This is the scope of an experiment on a fleet.
+    /// Any that match. A new run also replaces a stopped one, if other runs have samples that it lacks.
     Samples,
-    /// Any that match. A new run replaces any unfinished one, if other runs have samples that it lacks. That needs the
-    /// progress of each sample, which only a local experiment has.
-    SamplesAlsoForStoredRuns,
 }
 
 /// Plans the runs of one command, in order. A run may use those that were planned before it.

@@ -49,7 +49,7 @@ pub fn is_replaced_by_new(run: &SeenRun) -> bool {
 }
 
 /// Returns a hint on how to continue a run that has ended or is paused, or `None` if there is nothing to do.
-/// It ignores the other runs, so commands print that of `overtaken::next_step` instead.
+/// It ignores the other runs, so commands print that of `CoordinatorConnection::next_step` instead.
 pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String> {
     let command = |name: &str| client.command(&format!("{name} {}", brief(run.run)));
     if run.is_paused_by_user() {

@@ -20,7 +20,6 @@ use crate::client::table::print;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, nothing_to_do};
 use crate::console::messages::{hint, note, notice};
-use crate::execute::fleet::plan::overtaken::hint_next_step;
 use crate::flags::run_at::RUN_OR_EXPERIMENT;
 
 /// Arguments of `coordinator cancel`.
@@ -132,7 +131,7 @@ impl Cancellation<'_> {
                     "{settled} of {total} problems {} finished; the results are kept",
                     plural(settled, "is", "are")
                 );
-                hint_next_step(client, &after).await;
+                client.hint_next_step(&after).await;
             }
             RunState::Active | RunState::Paused { .. } => {
                 let status = client.command(&format!("status {}", brief(after.run)));

@@ -15,7 +15,6 @@ use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{hint, note, notice};
-use crate::execute::fleet::plan::overtaken::hint_next_step;
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
 
 /// Arguments of `coordinator pause`.
@@ -47,7 +46,7 @@ pub async fn run(args: &PauseArgs) -> anyhow::Result<ExitCode> {
         return Ok(already_over(&after));
     }
 
-    hint_next_step(&client, &after).await;
+    client.hint_next_step(&after).await;
     if before.pause.is_some() {
         return Ok(nothing_to_do(format!("the run is already {}", state(&before))));
     }

@@ -16,7 +16,7 @@ use crate::client::seen::SeenRun;
 use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{note, notice, suggestion};
-use crate::execute::fleet::plan::overtaken::{OvertakenRuns, hint_next_step, warn_of_second_bill};
+use crate::execute::fleet::plan::overtaken::OvertakenRuns;
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
 use crate::request::calls::{DollarAmount, dollars};
 
@@ -77,7 +77,7 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
     let overtaken = OvertakenRuns::around(&client, &before).await;
     let ends_pause = before.is_paused_by_user() && overtaken.contains(&before);
     if ends_pause || (args.has_new_budget() && overtaken.withholds_budget_from(&before)) {
-        warn_of_second_bill(&client, &before);
+        client.warn_of_second_bill(&before);
     }
 
     let after = resume(&client, &before, args, args.new_budget()).await?;
@@ -101,7 +101,7 @@ pub async fn run(args: &ResumeArgs) -> anyhow::Result<ExitCode> {
         }
         RunState::Complete | RunState::Incomplete { .. } | RunState::Cancelled { .. } => already_over(&after),
     };
-    hint_next_step(&client, &after).await;
+    client.hint_next_step(&after).await;
     Ok(code)
 }
 

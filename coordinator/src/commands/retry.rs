@@ -6,18 +6,17 @@ mod failed;
 use std::process::ExitCode;
 
 use clap::Args;
+use roundhouse_core::runs::error_cause::RetryScope;
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::wire::v1;
 use roundhouse_text::run_id::brief;
 use serde::Serialize;
 
-use crate::client::ControlClient;
 use crate::client::run_status::hint_status;
 use crate::client::table::print_json_or;
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{hint, note};
-use crate::execute::fleet::plan::overtaken::{OvertakenRuns, warn_of_second_bill};
+use crate::execute::fleet::plan::overtaken::OvertakenRuns;
 use crate::flags::run_at::RunAt;
 
 /// Arguments of `coordinator retry`.
@@ -48,15 +47,11 @@ pub async fn run(args: &RetryArgs) -> anyhow::Result<ExitCode> {
     }
 
     if OvertakenRuns::around(&client, &run).await.contains(&run) {
-        warn_of_second_bill(&client, &run);
+        client.warn_of_second_bill(&run);
     }
 
     let id = run.run;
-    let request = v1::RetryRequest {
-        run: id.into(),
-        keeps_crashes: false,
-    };
-    let retried = client.call(ControlClient::retry, request).await?.problems_n;
+    let retried = client.retry(id, RetryScope::All).await?;
     let output = RetryOutput {
         run: id,
         problems_n: retried,

@@ -30,7 +30,7 @@ use crate::client::table::{print, print_json, print_json_or};
 use crate::client::{AccessOptions, CoordinatorConnection, local_runs};
 use crate::console::calls_in_progress;
 use crate::console::messages::{hint, note, suggestion};
-use crate::execute::fleet::plan::overtaken::{OvertakenRuns, hint_next_step};
+use crate::execute::fleet::plan::overtaken::OvertakenRuns;
 use roundhouse_text::number::thousands;
 
 /// How long to wait for a response from each `coordinator run` process on this host. If any of them responds, the same
@@ -96,7 +96,7 @@ pub async fn run(args: &StatusArgs) -> anyhow::Result<()> {
     let experiment = client.with_own_flags(&experiments::grouped(std::slice::from_ref(&run), &list.runs));
     print_json_or(args.json, &run, &(details(&run) + &experiment))?;
     if !args.json {
-        hint_next_step(client, &run).await;
+        client.hint_next_step(&run).await;
     }
     Ok(())
 }

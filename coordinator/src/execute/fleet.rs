@@ -22,7 +22,6 @@ use roundhouse_text::run_id::brief;
 
 use self::drive::client::FleetBackEnd;
 use self::drive::facts;
-use self::plan::history::ExperimentHistory;
 use self::plan::{FleetPlan, PlannedFleetRun, RunPreparer, method_copies};
 use self::submit::{Submitter, handover, open_replaced_runs, upload};
 use super::experiment::announcing;
@@ -55,13 +54,8 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
 
     let drives_comparisons = check_coordinator(client, request).await?;
 
-    let history = if request.is_experiment {
-        ExperimentHistory::read(client, &request.subdirectory).await?
-    } else {
-        ExperimentHistory::default()
-    };
     let cache = &ProblemCache::default();
-    let mut plan = RunPreparer::new(client, request, cache, history).await?.plan()?;
+    let mut plan = RunPreparer::new(client, request, cache).await?.plan()?;
     if request.output != FleetOutput::Follow {
         print_file_warnings(&mut plan.runs);
     }

@@ -127,11 +127,11 @@ fn is_replaced(
         return false;
     }
 
-    let may_be_overtaken = match scope {
-        ReuseScope::SamplesAlsoForStoredRuns => true,
-        ReuseScope::Samples => same.progress.is_some_and(|progress| progress.is_overtaken),
-        ReuseScope::WholeRuns => false,
-    };
+    // Only a local experiment knows the progress of each sample. A fleet has decided by counts.
+    let may_be_overtaken = scope == ReuseScope::Samples
+        && same
+            .progress
+            .is_some_and(|progress| progress.sessions.is_some() || progress.is_overtaken);
 
     has_outdated_verdicts(same, &wanted.run)
         || (wanted.is_paid && may_be_overtaken && is_overtaken(same, &wanted.run, candidates))

@@ -97,7 +97,6 @@ impl<'a> RunPreparer<'a> {
         client: &'a CoordinatorConnection,
         request: &'a FleetRequest,
         cache: &'a ProblemCache,
-        history: ExperimentHistory,
     ) -> anyhow::Result<Self> {
         let mut planner = if request.reuse == Reuse::Nothing && !request.is_experiment {
             FleetPlanner::for_separate_runs()
@@ -105,9 +104,11 @@ impl<'a> RunPreparer<'a> {
             FleetPlanner::new(&request.subdirectory, Vec::new())
         };
 
+        let mut history = ExperimentHistory::default();
         let mut is_coordinator_old = false;
         let mut has_driver = matches!(request.output, FleetOutput::Follow | FleetOutput::Estimate);
         if request.is_experiment {
+            history = ExperimentHistory::read(client, &request.subdirectory).await?;
             planner.continue_experiment(history.superseded.clone(), request.reuse);
             let coordinator = client.abilities().await?;
             has_driver |= coordinator.drives_comparisons && request.is_comparison();

@@ -268,11 +268,7 @@ fn shared_budget_of(spec: &RunSpec) -> RunBudget {
 /// Reopens a run that was cancelled for an edit. The planner chooses such a run only once the edit is undone.
 async fn reopen_if_outdated(client: &CoordinatorConnection, known: &SeenRun) -> anyhow::Result<()> {
     if is_cancelled_for_edit(known) {
-        let request = v1::RetryRequest {
-            run: known.run.into(),
-            keeps_crashes: false,
-        };
-        client.call(ControlClient::retry, request).await?;
+        client.retry(known.run, RetryScope::All).await?;
     }
     Ok(())
 }
@@ -352,11 +348,7 @@ async fn retry(
     }
 
     set_budget(client, run, budget).await;
-    let request = v1::RetryRequest {
-        run: run.into(),
-        keeps_crashes: scope == RetryScope::Losses,
-    };
-    client.call(ControlClient::retry, request).await?;
+    client.retry(run, scope).await?;
     Ok(())
 }
 

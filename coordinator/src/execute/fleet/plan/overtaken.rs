@@ -162,40 +162,45 @@ impl OvertakenRuns {
     }
 }
 
-/// Warns that `run` is about to pay for answers that another run has.
-pub(crate) fn warn_of_second_bill(client: &CoordinatorConnection, run: &SeenRun) {
-    warning!("this run or its comparison may pay for answers that another run of its experiment already has");
-    hint!("{}", cancel_and_repeat(client, run));
-}
+/// The messages about a run that depend on the other runs of its experiment.
+impl CoordinatorConnection {
+    /// Returns a hint on how to continue a stopped run without paying twice, or `None` if there is nothing to do.
+    pub(crate) async fn next_step(&self, run: &SeenRun) -> Option<String> {
+        let plain_step = run_status::next_step(self, run)?;
 
-/// Returns a hint on how to continue a stopped run without paying twice, or `None` if there is nothing to do.
-pub(crate) async fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String> {
-    let plain_step = run_status::next_step(client, run)?;
-
-    Some(if !OvertakenRuns::around(client, run).await.leaves_stopped(run) {
-        plain_step
-    } else if run.is_paused_by_user() {
-        // A repeated command alone would not end the pause of a whole experiment.
-        cancel_and_repeat(client, run)
-    } else {
-        "to reuse the answers of the other runs, repeat this run's `submit` command, with enough budget; `resume` or \
-         `retry` with its id may pay for them again"
-            .to_owned()
-    })
-}
-
-/// Prints the hint of [`next_step`], if there is one.
-pub(crate) async fn hint_next_step(client: &CoordinatorConnection, run: &SeenRun) {
-    if let Some(next) = next_step(client, run).await {
-        hint!("{next}");
+        Some(if !OvertakenRuns::around(self, run).await.leaves_stopped(run) {
+            plain_step
+        } else if run.is_paused_by_user() {
+            // A repeated command alone would not end the pause of a whole experiment.
+            self.cancel_and_repeat(run)
+        } else {
+            "to reuse the answers of the other runs, repeat this run's `submit` command, with enough budget; `resume` \
+             or `retry` with its id may pay for them again"
+                .to_owned()
+        })
     }
-}
 
-fn cancel_and_repeat(client: &CoordinatorConnection, run: &SeenRun) -> String {
-    format!(
-        "to reuse the answers of the other runs, run `{}`, and then repeat this run's `submit` command",
-        client.command(&format!("cancel {}", brief(run.run)))
-    )
+    /// Prints the hint of [`Self::next_step`], if there is one.
+    pub(crate) async fn hint_next_step(&self, run: &SeenRun) {
+        if let Some(next) = self.next_step(run).await {
+            hint!("{next}");
+        }
+    }
+
+    /// Warns that `run` is about to pay for answers that another run has.
+    pub(crate) fn warn_of_second_bill(&self, run: &SeenRun) {
+        warning!(
+            "this run or its comparison may pay for answers that another run of its experiment already has"
+        );
+        hint!("{}", self.cancel_and_repeat(run));
+    }
+
+    fn cancel_and_repeat(&self, run: &SeenRun) -> String {
+        format!(
+            "to reuse the answers of the other runs, run `{}`, and then repeat this run's `submit` command",
+            self.command(&format!("cancel {}", brief(run.run)))
+        )
+    }
 }
 
 /// Returns the comparisons that have `run`, each as whether it is open, and its number.

@@ -9,7 +9,7 @@ use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_text::run_id::brief;
 
 use super::built_run::BuiltRun;
-use super::overtaken::find_overtakings;
+use super::overtaken::{Overtaking, find_overtakings};
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
 use crate::message_list::MessageList;
@@ -32,6 +32,8 @@ pub(crate) struct FleetPlanner {
     unread: Option<Vec<SeenRun>>,
     /// The ids of the runs that `--new` has replaced, even if they have been deleted since.
     superseded: BTreeSet<RunId>,
+    /// The ids of the overtaken runs that a new run may replace.
+    overtaken: BTreeSet<RunId>,
     reuse: Reuse,
     combines_samples: bool,
     /// The runs whose settings cannot be read.
@@ -99,15 +101,14 @@ impl FleetPlanner {
             .extract_if(.., |run| resembles(run) || versions.contains(&run.run))
             .collect();
 
-        let mut overtakings = find_overtakings(client, &related).await?;
-        // A repeated command must not undo the pause of a whole experiment.
-        overtakings.retain(|found| !(found.run.is_paused_by_user() && found.by.is_paused_by_user()));
+        for Overtaking { run, by } in find_overtakings(client, &related).await? {
+            // A repeated command must not undo the pause of a whole experiment.
+            if !(run.is_paused_by_user() && by.is_paused_by_user()) {
+                self.overtaken.insert(run.run);
+            }
+        }
         for run in &related {
-            let progress = RunProgress {
-                is_overtaken: overtakings.iter().any(|found| found.run.run == run.run),
-                ..progress_of(run)
-            };
-            self.read_run(client, run, progress).await?;
+            self.read_run(client, run).await?;
         }
 
         // A new model takes the version of the extraction from the experiment's other runs.
@@ -118,17 +119,19 @@ impl FleetPlanner {
                 .all(|stored| stored.run.extraction_version.is_none())
             && let Some(run) = self.unread.as_mut().and_then(Vec::pop)
         {
-            self.read_run(client, &run, progress_of(&run)).await?;
+            self.read_run(client, &run).await?;
         }
         Ok(())
     }
 
-    async fn read_run(
-        &mut self,
-        client: &CoordinatorConnection,
-        run: &SeenRun,
-        progress: RunProgress,
-    ) -> anyhow::Result<()> {
+    async fn read_run(&mut self, client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<()> {
+        let progress = RunProgress {
+            answers: run.answer_count(),
+            is_complete: run.state == RunState::Complete,
+            is_active: run.state == RunState::Active,
+            is_overtaken: self.overtaken.contains(&run.run),
+            ..RunProgress::default()
+        };
         let mut spec = client.spec_of(run).await?;
         // `coordinator priority` may have changed it.
         spec.priority = run.priority;
@@ -302,14 +305,5 @@ impl FleetPlanner {
                 ));
             }
         }
-    }
-}
-
-fn progress_of(run: &SeenRun) -> RunProgress {
-    RunProgress {
-        answers: run.answer_count(),
-        is_complete: run.state == RunState::Complete,
-        is_active: run.state == RunState::Active,
-        ..RunProgress::default()
     }
 }

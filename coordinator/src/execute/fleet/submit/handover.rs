@@ -16,7 +16,6 @@ use crate::client::seen::SeenRun;
 use crate::console::messages::{self, hint, kept, note, notice};
 use crate::execute::driver::{Driver, StartOrder};
 use crate::execute::fleet::plan::FleetPlan;
-use crate::execute::fleet::plan::overtaken::hint_next_step;
 use crate::request::{FleetOutput, FleetRequest, RunRequest};
 
 /// The pause between two requests for the progress of a comparison.
@@ -78,7 +77,7 @@ pub(crate) async fn submit<'a>(
             "the comparison gets no further stages or repeats while run {} is paused",
             brief(paused.run)
         );
-        hint_next_step(client, paused).await;
+        client.hint_next_step(paused).await;
     }
 
     submitter.note_joined_budget().await?;

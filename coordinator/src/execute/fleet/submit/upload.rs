@@ -17,7 +17,6 @@ use crate::client::seen::SeenRun;
 use crate::client::stored_runs::SubmitOutput;
 use crate::client::{ClientError, ControlClient, CoordinatorConnection};
 use crate::console::messages::{self, hint, notice, warning};
-use crate::execute::fleet::plan::overtaken::next_step;
 use crate::plan::reasons;
 use crate::request::{Fleet, RunRequest};
 
@@ -212,7 +211,7 @@ async fn resubmission_messages(client: &CoordinatorConnection, known: &SeenRun) 
         return (before, another.to_owned());
     }
 
-    let hint = match next_step(client, known).await {
+    let hint = match client.next_step(known).await {
         Some(next) => format!("{next}; {another}"),
         None => another.to_owned(),
     };

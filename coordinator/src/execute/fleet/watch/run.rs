@@ -23,7 +23,6 @@ use crate::console::run_printer::RunPrinter;
 use crate::console::signals::ShutdownSignals;
 use crate::console::{ProgressCounts, ProgressDisplay, RunConsole, verbosity};
 use crate::execute::experiment::ending::reports_budget;
-use crate::execute::fleet::plan::overtaken::next_step;
 use crate::request::{FleetRequest, Reuse};
 
 /// How following a run has ended.
@@ -150,7 +149,7 @@ async fn explain_end(
         return exit_code::INCOMPLETE.into();
     }
 
-    let next = next_step(client, run).await;
+    let next = client.next_step(run).await;
     let unfinished = (run.state != RunState::Complete).then(|| (state(run), next));
     exit_code::for_run(unfinished, pass_at_1, request.runs[0].fail_under)
 }

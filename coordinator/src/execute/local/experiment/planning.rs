@@ -94,7 +94,7 @@ impl<'a> DirectoryPlanner<'a> {
             files: StoredFiles::default(),
             started_unix_us: stamp().unix_us,
             first_stage: None,
-            planner: Planner::new(ReuseScope::SamplesAlsoForStoredRuns),
+            planner: Planner::new(ReuseScope::Samples),
             unused: UnusedFlags::default(),
             limits: ComparisonLimits::default(),
             server: CurrentServer::default(),
