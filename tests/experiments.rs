@@ -1,6 +1,7 @@
 //! Tests that an experiment does what was submitted while people edit, correct and tidy up, and that it pays only once.
 
 mod edits;
+mod overtaking;
 mod paying;
 mod stopping;
 

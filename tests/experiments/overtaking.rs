@@ -1,0 +1,179 @@
+//! Whichever way two overlapping commands have stopped, neither a command nor its hint pays for an answer twice.
+
+use roundhouse_tests::host::has_sandbox;
+use roundhouse_tests::{ProcessOutput, assert_has, wait_until};
+
+use super::Lab;
+
+const SECOND_BILL: &str = "may pay for answers";
+
+impl Lab {
+    fn submit_direct(&self, flags: &str) -> ProcessOutput {
+        self.submit(&format!("--method direct --name paper {flags}"))
+    }
+
+    /// Submits a run, stops the experiment with `stop` during that run's first call, and returns the run's id.
+    fn stop_during_first_call(&self, flags: &str, stop: &str) -> String {
+        let earlier_calls = self.model.calls("Double");
+        self.model.hold();
+        let submitted = self.submit_direct(flags);
+        wait_until("the run has called the model", || {
+            self.model.calls("Double") > earlier_calls
+        });
+
+        self.client(&format!("{stop} paper"));
+        self.model.release();
+        self.fleet.wait_for_rest();
+        submitted.stdout.lines().next().unwrap().to_owned()
+    }
+
+    fn calls_at_rest(&self) -> usize {
+        self.fleet.wait_for_rest();
+        self.model.calls("Double")
+    }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn runs_that_were_paused_together_resume_together() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.model.hold();
+    lab.submit_direct("--limit 4");
+    lab.model.await_first_call();
+    lab.submit_direct("--limit 3");
+    lab.client("pause paper");
+    lab.model.release();
+    assert_eq!(lab.calls_at_rest(), 1);
+
+    lab.client("resume paper");
+
+    assert_eq!(lab.calls_at_rest(), 4);
+    assert!(lab.fleet.runs().iter().all(|run| run["state"] == "complete"));
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn overtaken_run_stays_paused_if_the_later_run_was_paused_too() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.stop_during_first_call("--limit 4", "pause");
+    lab.stop_during_first_call("--limit 3", "pause");
+
+    let resumed = lab.client("resume paper");
+    assert_has(&resumed.stderr, "these runs stay paused");
+    assert_eq!(lab.calls_at_rest(), 3);
+
+    assert_has(&lab.submit_direct("--limit 4 --wait").stdout, "(4/4)");
+    assert_eq!(lab.calls_at_rest(), 4);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn hint_for_an_overtaken_run_pays_once() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    let overtaken = lab.stop_during_first_call("--limit 4", "pause");
+    lab.stop_during_first_call("--limit 3", "pause");
+
+    let status = lab.client(&format!("status {overtaken}"));
+    let followed = lab.follow(&status, "to reuse the answers");
+    assert_has(&followed.stderr, "repeat this run's `submit` command");
+
+    assert_has(&lab.submit_direct("--limit 4 --wait").stdout, "(4/4)");
+    assert_eq!(lab.calls_at_rest(), 4);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn retry_warns_only_of_an_overtaken_run() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    let first = lab.stop_during_first_call("--limit 4", "cancel");
+    let second = lab.stop_during_first_call("--limit 3", "cancel");
+
+    let harmless = lab.client(&format!("retry {second}"));
+    assert!(!harmless.stderr.contains(SECOND_BILL), "{harmless:#?}");
+    lab.fleet.wait_for_rest();
+
+    let warned = lab.client(&format!("retry {first}"));
+    let (before_acting, _) = warned.stderr.split_once("retrying 4 problems").unwrap();
+    assert_has(before_acting, SECOND_BILL);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn earlier_run_can_overtake_a_later_one() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    let first = lab.stop_during_first_call("--limit 4", "cancel");
+    lab.stop_during_first_call("--limit 3", "cancel");
+    lab.client(&format!("retry {first}"));
+    let calls = lab.calls_at_rest();
+
+    assert_has(&lab.submit_direct("--limit 3 --wait").stdout, "(3/3)");
+    assert_eq!(lab.calls_at_rest(), calls);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn run_is_overtaken_during_the_later_runs_first_call() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.stop_during_first_call("--limit 4", "pause");
+    lab.model.hold();
+    lab.submit_direct("--limit 3");
+
+    let resumed = lab.client_of("anna", "resume paper");
+    assert_has(&resumed.stderr, "these runs stay paused");
+    lab.submit_direct("--limit 4");
+    lab.model.release();
+
+    assert_eq!(lab.calls_at_rest(), 4);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn budget_reaches_no_overtaken_baseline_through_its_method() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    let compare = |flags: &str| {
+        lab.submit(&format!(
+            "--against-sampling --baseline-samples 2 --name paper {flags}"
+        ));
+        lab.calls_at_rest()
+    };
+    compare("--method mine --limit 3 --budget-tokens 1");
+    let calls = compare("--method self-repair --limit 2 --budget-tokens 1000000");
+
+    let resumed = lab.client_of("anna", "resume paper --budget-tokens 2000000");
+    assert_has(&resumed.stderr, "repeat its `submit` command");
+    assert_eq!(lab.calls_at_rest(), calls);
+
+    // The method lacks two problems, and the baseline both samples of the third.
+    assert_eq!(
+        compare("--method mine --limit 3 --budget-tokens 2000000 --wait"),
+        calls + 2 + 2
+    );
+}
