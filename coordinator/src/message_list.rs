@@ -99,12 +99,6 @@ impl MessageList {
         self.entries.push(Entry::Message(message));
     }
 
-    /// Adds the entries of another list that this one lacks.
-    pub fn append(&mut self, mut other: Self) {
-        other.entries.retain(|entry| !self.entries.contains(entry));
-        self.entries.extend(other.entries);
-    }
-
     /// Removes all entries, and returns them.
     pub fn take(&mut self) -> Vec<Entry> {
         std::mem::take(&mut self.entries)

@@ -414,7 +414,58 @@ fn first_run_names_a_file_that_only_one_host_has() {
         lab.write(&format!("{name}/mine.py"), READING_METHOD);
     }
 
-    lab.expect(EXPERIMENT, "`own.txt` differs between `linked` and `plain`", "ww");
+    let output = lab.expect(EXPERIMENT, "own.txt (linked against plain)", "ww");
+    assert!(!output.contains("differs between"), "{output}");
+}
+
+#[test]
+fn hidden_file_that_only_one_host_has_is_printed() {
+    let mut lab = Lab::start();
+    lab.write("one/.own", "Work carefully: ");
+    lab.write("prompt.txt", "Work quickly: ");
+    for name in ["one", "two"] {
+        lab.join(name, "unused", &[]);
+        lab.write(
+            &format!("{name}/mine.py"),
+            &READING_METHOD.replace("own.txt", ".own"),
+        );
+    }
+
+    lab.expect(EXPERIMENT, "`.own` differs between `one` and `two`", "ww");
+}
+
+#[test]
+fn differing_copies_reach_the_conclusion_without_a_client() {
+    let mut lab = Lab::start();
+    lab.write("one/own.txt", "Work carefully: ");
+    lab.write("prompt.txt", "Work quickly: ");
+    // Each sample waits for the other, so that both workers draw one.
+    let method = format!(
+        "import glob, os, time\nopen(f'began-{{os.getpid()}}', 'w')\n\
+         while len(glob.glob('began-*')) < 2:\n    time.sleep(0.05)\n{READING_METHOD}"
+    );
+    for name in ["one", "two"] {
+        lab.join(name, "unused", &[]);
+        lab.write(&format!("{name}/mine.py"), &method);
+    }
+
+    lab.submit(COMPARISON, 0);
+    lab.fleet.wait_for_rest();
+    lab.fleet.kill_coordinator();
+    lab.fleet.restart_coordinator();
+
+    let caveat = "may mix several versions: own.txt (one against two)";
+    assert_has(&lab.command("status e", 0), caveat);
+    assert_has(&lab.command("fetch e", 0), caveat);
+    for (file, words) in [
+        ("REPORT.txt", caveat),
+        ("summary.json", "own.txt (one 不同于 two)"),
+        ("conclusion.json", "own.txt (one 不同于 two)"),
+    ] {
+        let search = format!("grep -rF --include={file} '{words}' .");
+        assert_code(&lab.fleet.place.shell(&search), 0);
+    }
+    assert_has(&lab.submit(&format!("{COMPARISON} --wait"), 0), caveat);
 }
 
 #[test]

@@ -76,6 +76,7 @@ impl Fixture {
             is_unjudged: false,
             rooms: Vec::new(),
             library_lists: Vec::new(),
+            source: None,
             cost_may_be_incomplete: false,
             spec: Arc::new(spec),
             status: RunState::Complete,

@@ -36,7 +36,7 @@ use crate::client::stored_runs::SubmitOutput;
 use crate::client::table::{print, print_json_or};
 use crate::console::exit_code::{INTERRUPTED, WithHint as _, usage};
 use crate::console::language;
-use crate::console::messages::{note, notice, print_all, suggestion};
+use crate::console::messages::{note, notice, suggestion};
 use crate::console::verbosity;
 use crate::plan::Action;
 use crate::problem_cache::ProblemCache;
@@ -56,9 +56,6 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
 
     let cache = &ProblemCache::default();
     let mut plan = RunPreparer::new(client, request, cache).await?.plan()?;
-    if request.output != FleetOutput::Follow {
-        print_file_warnings(&mut plan.runs);
-    }
     if request.output == FleetOutput::Estimate {
         print_estimate(client, request, &plan.runs).await?;
         return Ok(ExitCode::SUCCESS);
@@ -92,7 +89,6 @@ async fn submit_single_run(
     if request.output == FleetOutput::Follow && code != INTERRUPTED.into() {
         review_files(client, runs).await;
     }
-    print_file_warnings(runs);
     Ok(code)
 }
 
@@ -144,15 +140,14 @@ async fn announce(submitter: &Submitter<'_>, plan: &FleetPlan) -> anyhow::Result
 /// Prints the table, the bill and the conclusion of a followed experiment, and returns the exit code.
 async fn print_ending(
     back_end: &FleetBackEnd<'_>,
-    mut plan: FleetPlan,
+    plan: FleetPlan,
     tally: &Tally,
     earlier_bill: ExperimentBill,
 ) -> anyhow::Result<ExitCode> {
     let FleetBackEnd { client, request, .. } = *back_end;
     if !tally.is_interrupted() {
-        review_files(client, &mut plan.runs).await;
+        review_files(client, &plan.runs).await;
     }
-    print_file_warnings(&mut plan.runs);
 
     if verbosity::is_on_screen() && !tally.is_interrupted() && !has_only_crashed(back_end, &plan) {
         let fetch = client.command(&format!("fetch {}", shell_word(&request.subdirectory)));
@@ -175,22 +170,12 @@ async fn print_ending(
     ending.print(back_end, &plan, tally)
 }
 
-/// Adds the warnings that show only once the runs have read their files.
-async fn review_files(client: &CoordinatorConnection, runs: &mut [PlannedFleetRun]) {
+/// Prints the warnings that show only once the runs have read their files, and that are no caveats.
+async fn review_files(client: &CoordinatorConnection, runs: &[PlannedFleetRun]) {
     for run in runs {
         // This fails for a run that has not started, and on an older coordinator. Neither knows any file.
         let own = run.request.options.method.file();
-        if let Ok(warnings) =
-            method_copies::review_afterwards(client, &run.setup.built.spec, &run.step, own).await
-        {
-            run.setup.file_warnings.append(warnings);
-        }
-    }
-}
-
-fn print_file_warnings(runs: &mut [PlannedFleetRun]) {
-    for run in runs {
-        print_all(&mut run.setup.file_warnings);
+        let _ = method_copies::review_afterwards(client, &run.setup.built.spec, &run.step, own).await;
     }
 }
 

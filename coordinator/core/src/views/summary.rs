@@ -230,6 +230,8 @@ pub struct RunSummary {
     pub rooms: Vec<WindowDecrease>,
     /// See [`crate::record::RunRecord::library_lists`].
     pub library_lists: Vec<Digest>,
+    /// See [`crate::record::RunRecord::source`].
+    pub source: Option<Digest>,
     /// Whether a restored backup or a failover of the database may have lost some of the run's calls and their cost.
     pub cost_may_be_incomplete: bool,
     pub times: RunTimes,

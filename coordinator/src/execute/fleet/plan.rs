@@ -54,8 +54,6 @@ pub(crate) struct FleetSetup {
     pub(super) outdated: Vec<RunId>,
     /// Stands for the source that the workers have now, if any of them has reported its files.
     pub(super) checked_source: Option<Digest>,
-    /// The warnings about the workers' files, which belong beside the score.
-    pub(super) file_warnings: MessageList,
     /// The coordinator's answer, once the run is submitted.
     pub(super) submitted: Option<SubmitOutput>,
 }
@@ -66,7 +64,6 @@ impl FleetSetup {
             built,
             outdated: Vec::new(),
             checked_source: None,
-            file_warnings: MessageList::default(),
             submitted: None,
         }
     }

@@ -438,6 +438,7 @@ impl Run {
             pause: self.record.pause.clone(),
             rooms: self.record.rooms.clone(),
             library_lists: self.record.library_lists.clone(),
+            source: self.record.source,
             cost_may_be_incomplete: self.cost_may_be_incomplete(),
             times: self.times(),
             generation_slots: self.record.generation_slots,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::SessionEvent;
-use roundhouse_proto::method_files::{FileContent, MethodFiles};
+use roundhouse_proto::method_files::{FileContent, MethodFiles, SourceSnapshot};
 
 use crate::files::blobs::BlobReader;
 use crate::model::unequal_workers::WorkerGroups;
@@ -23,12 +23,10 @@ impl FileDifferences {
     /// `all` has the files of all samples.
     pub(in crate::analysis) fn find(run: &RunSummary, all: &MethodFiles, blobs: &dyn BlobReader) -> Self {
         let mut found = Self::default();
-        if all.changed_meanwhile().is_empty() {
-            return found;
-        }
+        let lists = lists_by_worker(run);
 
         let mut by_name: BTreeMap<String, ContentsByWorker<'_>> = BTreeMap::new();
-        for (worker, events) in lists_by_worker(run) {
+        for (&worker, events) in &lists {
             let mut files =
                 MethodFiles::from_sessions([events.as_slice()], |blob| blobs.read_blob(blob).ok());
             // On a shared disk, one worker may read what the method has written on another.
@@ -44,8 +42,17 @@ impl FileDifferences {
             }
         }
 
-        for (name, contents) in by_name {
-            let distinct: BTreeSet<&FileContent> = contents.values().flatten().collect();
+        let snapshot = snapshot_of(run, blobs).unwrap_or_default();
+        for (name, mut contents) in by_name {
+            let distinct: BTreeSet<FileContent> = contents.values().flatten().copied().collect();
+
+            // A method that first looks whether a file exists leaves no record of it on a host that lacks it.
+            if is_missing_somewhere(&name, &snapshot, all) {
+                for &worker in lists.keys() {
+                    contents.entry(worker).or_insert([FileContent::Absent].into());
+                }
+            }
+
             if let Some(groups) = differing_groups(&contents) {
                 found.differing.insert(name, groups);
             } else if distinct.len() > 1 {
@@ -54,6 +61,19 @@ impl FileDifferences {
         }
         found
     }
+}
+
+/// Returns what the workers had when the run was submitted.
+fn snapshot_of(run: &RunSummary, blobs: &dyn BlobReader) -> Option<SourceSnapshot> {
+    let blob = blobs.read_blob(&run.source?).ok()?;
+    serde_json::from_slice(&blob).ok()
+}
+
+/// Whether some worker lacked a file, and the method does not write that file on any host.
+fn is_missing_somewhere(name: &str, snapshot: &SourceSnapshot, all: &MethodFiles) -> bool {
+    let copies = snapshot.files.get(name);
+    let is_written = all.written.iter().any(|path| path.ends_with(&format!("/{name}")));
+    copies.is_some_and(|copies| copies.contains(&FileContent::Absent)) && !is_written
 }
 
 /// Returns each worker's lists of files. A method starts over when its session moves, so only the last worker counts.

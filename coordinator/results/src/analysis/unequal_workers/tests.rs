@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
-use roundhouse_proto::method_files::{FileContent, FileRead, MethodFiles};
+use roundhouse_proto::method_files::{FileContent, FileRead, MethodFiles, SourceSnapshot};
 use roundhouse_proto::{
     Digest, Failure, FailureClass, GenerationOutcome, MethodCrash, MethodEnding, Payload, SessionEvent,
     StopReason, Verdict,
@@ -16,6 +16,8 @@ use crate::analysis::summary::document;
 use crate::files::judged::report_of;
 use crate::model::caveat::CaveatKind;
 use crate::model::summary::SummaryDocument;
+
+const PROMPT: FileContent = FileContent::Sha256(Digest([1; 32]));
 
 #[test]
 fn worker_that_only_crashes_is_named() {
@@ -131,6 +133,39 @@ fn files_of_an_abandoned_attempt_are_ignored() {
     assert_eq!(warnings(&figures(&fixture)), [""; 0]);
 }
 
+#[test]
+fn file_that_only_some_hosts_have_is_named() {
+    let fixture = with_one_reader(&[PROMPT, FileContent::Absent], &MethodFiles::default());
+    assert_eq!(
+        findings(&fixture),
+        json!({"differing_files": {"own.txt": [["idle"], ["reader"]]}})
+    );
+    assert!(figures(&fixture).method_faults.changed_files.is_empty());
+}
+
+#[test]
+fn file_that_one_host_never_needed_is_not_named() {
+    let fixture = with_one_reader(&[PROMPT], &MethodFiles::default());
+    assert_eq!(warnings(&figures(&fixture)), [""; 0]);
+}
+
+#[test]
+fn file_that_the_method_writes_is_not_named() {
+    let mut writing = MethodFiles::default();
+    writing.written.insert("/idle/own.txt".to_owned());
+
+    let fixture = with_one_reader(&[PROMPT, FileContent::Absent], &writing);
+    assert_eq!(findings(&fixture), json!({}));
+}
+
+#[test]
+fn host_without_samples_casts_no_doubt() {
+    let mut fixture = with_one_reader(&[PROMPT, FileContent::Absent], &MethodFiles::default());
+    fixture.run.problems[1].workers.generation = recorded("reader");
+    fixture.run.problems[1].senders = vec![recorded("reader")];
+    assert_eq!(warnings(&figures(&fixture)), [""; 0]);
+}
+
 fn figures(fixture: &Fixture) -> SummaryDocument {
     document(&fixture.run, "run", &fixture.reader()).unwrap()
 }
@@ -231,13 +266,41 @@ fn reading(reads: &str) -> Fixture {
             from_working_dir: format!("{worker}/.env"),
             content: FileContent::Sha256(Digest::compute(content.as_bytes())),
         });
-        let blob = serde_json::to_vec(&list).unwrap();
-        let files = Digest::compute(&blob);
-        fixture.blobs.insert(files, blob.into());
-
-        let sample = add_finished(&mut fixture, worker);
-        sample.events.push(SessionEvent::FilesRead { files });
-        sample.senders.push(recorded(worker));
+        add_reading(&mut fixture, worker, &list);
     }
     fixture
+}
+
+/// Builds a run in which only the first of two workers reads `own.txt`. The workers had these `copies` of it.
+fn with_one_reader(copies: &[FileContent], other_list: &MethodFiles) -> Fixture {
+    let mut list = MethodFiles::default();
+    list.read.insert(FileRead {
+        name: "own.txt".to_owned(),
+        path: "/reader/own.txt".to_owned(),
+        from_working_dir: "reader/own.txt".to_owned(),
+        content: PROMPT,
+    });
+
+    let mut fixture = Fixture::empty();
+    add_reading(&mut fixture, "reader", &list);
+    add_reading(&mut fixture, "idle", other_list);
+
+    let snapshot = SourceSnapshot {
+        files: [("own.txt".to_owned(), copies.iter().copied().collect())].into(),
+        ..SourceSnapshot::default()
+    };
+    let source = Digest::compute(&snapshot.to_bytes());
+    fixture.blobs.insert(source, snapshot.to_bytes().into());
+    fixture.run.source = Some(source);
+    fixture
+}
+
+fn add_reading(fixture: &mut Fixture, worker: &str, list: &MethodFiles) {
+    let blob = serde_json::to_vec(list).unwrap();
+    let files = Digest::compute(&blob);
+    fixture.blobs.insert(files, blob.into());
+
+    let sample = add_finished(fixture, worker);
+    sample.events.push(SessionEvent::FilesRead { files });
+    sample.senders.push(recorded(worker));
 }

@@ -8,10 +8,11 @@ use roundhouse_proto::check::CheckQuestion;
 use roundhouse_proto::method_files::FileContent;
 use roundhouse_proto::{MethodId, MethodSelector};
 use roundhouse_text::quote::quoted;
-use roundhouse_worker::external::{InstalledMethod, MethodPlace};
+use roundhouse_worker::external::{InstalledMethod, MethodPlace, source_rank};
 
 use crate::client::CoordinatorConnection;
 use crate::console::exit_code::{WithHint as _, usage};
+use crate::console::messages::warning;
 use crate::message_list::MessageList;
 use crate::plan::copies::{DifferingFile, MethodCopies, RecordedRun};
 use crate::plan::{KnownRun, Step};
@@ -57,11 +58,16 @@ pub(super) async fn gather(
     })
 }
 
-/// Returns the warnings that belong beside the score of `step`.
+/// Warns about the workers' present copies, before `step` pays for anything.
 ///
 /// # Errors
 /// Fails if the step would ask for samples although the workers' copies have begun to differ.
-pub(super) fn review(copies: &MethodCopies, method: &MethodId, step: &Step) -> anyhow::Result<MessageList> {
+pub(super) fn review(
+    copies: &MethodCopies,
+    method: &MethodId,
+    step: &Step,
+    warnings: &mut MessageList,
+) -> anyhow::Result<()> {
     let name = quoted(&method.name);
     let (established, new): (Vec<_>, Vec<_>) = copies
         .differing_files()
@@ -75,29 +81,29 @@ pub(super) fn review(copies: &MethodCopies, method: &MethodId, step: &Step) -> a
         ));
     }
 
-    let mut warnings = MessageList::default();
-    for files in [new, established].iter().filter(|files| !files.is_empty()) {
-        warnings.warning(describe(&name, files));
+    // A finished run has a caveat for the copies that its own samples have read.
+    let differing = if step.unpaid_count() > 0 { established } else { new };
+    if !differing.is_empty() {
+        warnings.warning(describe(&name, &differing));
     }
     if !copies.runs.is_empty() {
-        warn_of_unchecked(copies, &name, step, &mut warnings);
+        warn_of_unchecked(copies, &name, step, warnings);
     }
-    Ok(warnings)
+    Ok(())
 }
 
-/// Returns the warnings about the files that the run `spec` has read, which may have been unknown when it was planned.
+/// Prints the warnings about the files that the run `spec` has read, as far as its caveats cannot name them.
 pub(crate) async fn review_afterwards(
     client: &CoordinatorConnection,
     spec: &RunSpec,
     step: &Step,
     own: Option<&InstalledMethod>,
-) -> anyhow::Result<MessageList> {
-    let mut warnings = MessageList::default();
+) -> anyhow::Result<()> {
     let Some(method) = &spec.session.external else {
-        return Ok(warnings);
+        return Ok(());
     };
     if step.unpaid_count() == 0 && own.is_none() {
-        return Ok(warnings);
+        return Ok(());
     }
 
     // The coordinator may have given the run an id of its owner's.
@@ -109,21 +115,22 @@ pub(crate) async fn review_afterwards(
     };
     let copies = gather(client, selector, &[&mut run]).await?;
 
-    // The run's own report names a file that its samples have read in several forms, but not one that only some hosts have.
+    // A caveat names a file that only some hosts have if the snapshot of the source has it. That snapshot leaves out files
+    // such as `.env`, `../prompt.txt` and `table.csv`.
     let mut differing = copies.differing_files();
-    differing.retain(|file| !file.is_established);
+    differing.retain(|file| {
+        !file.is_established && (file.name.starts_with('.') || source_rank(file.name.as_ref()).is_none())
+    });
     if !differing.is_empty() && step.unpaid_count() > 0 {
-        warnings.warning(describe(&quoted(&method.id.name), &differing));
+        warning!("{}", describe(&quoted(&method.id.name), &differing));
     }
 
     if let Some(own) = own
         && let Some(files) = own_differences(own, &copies.runs[&spec.run].inspection.files)
     {
-        warnings.warning(format!(
-            "the score is not that of your copy of the method, which differs in {files}"
-        ));
+        warning!("the score is not that of your copy of the method, which differs in {files}");
     }
-    Ok(warnings)
+    Ok(())
 }
 
 /// Lists the files below the directory of the client's method `own` that have none of the `known` contents.

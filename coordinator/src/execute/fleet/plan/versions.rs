@@ -12,7 +12,6 @@ use super::{FleetSetup, RunPreparer};
 use crate::message_list::MessageList;
 use crate::plan::copies::MethodCopies;
 use crate::plan::{KnownMethod, KnownRun, Step, WantedRun, reasons};
-use crate::request::FleetOutput;
 use crate::request::method::{MethodChoice, MethodOptions};
 
 /// The version of a method that a wanted run has.
@@ -106,11 +105,7 @@ impl RunPreparer<'_> {
         let FoundVersion {
             method, copies, own, ..
         } = version;
-        setup.file_warnings = method_copies::review(copies, &method.id, step)?;
-        // Before money is spent, the user must not have to wait for the score to see these.
-        if self.request.output == FleetOutput::Follow && step.unpaid_count() > 0 {
-            messages.append(setup.file_warnings.clone());
-        }
+        method_copies::review(copies, &method.id, step, messages)?;
         setup.outdated = self.outdated_runs(version, &step.run);
 
         if !copies.workers.is_empty() {

@@ -125,6 +125,7 @@ impl ResultRecord {
             pause: None,
             rooms: Vec::new(),
             library_lists: Vec::new(),
+            source: None,
             cost_may_be_incomplete: false,
             times: RunTimes::default(),
             generation_slots: 0,
