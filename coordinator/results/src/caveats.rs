@@ -6,8 +6,11 @@
 mod run;
 mod sessions;
 
+use std::fmt::Debug;
+
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::diagnostic::Diagnostic;
+use roundhouse_text::number::without_amounts;
 
 use crate::model::caveat::{Caveat, CaveatKind, Wording};
 use crate::model::terms::ComparisonTerms;
@@ -70,10 +73,11 @@ impl Findings {
         self.0.push_mut(Caveat::new(kind, Wording::new(text)))
     }
 
-    /// Adds a caveat for each of the `lines`.
-    fn add_each(&mut self, kind: CaveatKind, lines: impl Fn(&Texts) -> Vec<String>) {
-        for (en, zh) in lines(&EN).into_iter().zip(lines(&ZH)) {
-            self.0.push(Caveat::new(kind, Wording { en, zh }));
+    /// Adds a caveat for each of the `lines`, which describe the `facts`. Those facts are its subject, without their counts.
+    fn add_each(&mut self, kind: CaveatKind, facts: impl Debug, lines: impl Fn(&Texts) -> Vec<String>) {
+        let facts = without_amounts(&format!("{facts:#?}"));
+        for (index, (en, zh)) in lines(&EN).into_iter().zip(lines(&ZH)).enumerate() {
+            self.0.push_mut(Caveat::new(kind, Wording { en, zh })).subject = format!("{index} of {facts}");
         }
     }
 }
@@ -102,7 +106,7 @@ impl Caveat {
             reservation: None,
             is_minor: false,
             extent: 0,
-            subject: None,
+            subject: String::new(),
         }
     }
 
@@ -127,11 +131,6 @@ impl Wording {
         }
     }
 
-    /// Whether this is `other`, perhaps after a name.
-    pub(crate) fn quotes(&self, other: &Self) -> bool {
-        self == other || self.en.ends_with(&other.capitalised(ReportLanguage::En))
-    }
-
     /// Puts the name of a run or of a side before the text.
     pub(crate) fn about(&self, name: &Self) -> Self {
         Self {
@@ -143,6 +142,8 @@ impl Wording {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use serde_json::{Value, json};
 
     use super::*;
@@ -178,6 +179,56 @@ mod tests {
         assert_eq!(lacking(25, json!([])), 1);
         assert_eq!(lacking(25, json!([{"kind": "refused", "samples": 25}])), 1);
         assert_eq!(lacking(25, json!([{"kind": "refused", "samples": 5}])), 2);
+    }
+
+    fn topics(summary: Value) -> Vec<String> {
+        let summary: SummaryDocument = serde_json::from_value(summary).expect("these are keys of a summary");
+        summary.caveats().iter().map(Caveat::topic).collect()
+    }
+
+    #[test]
+    fn topic_ignores_counts() {
+        let finishing = |answers: usize| topics(json!({"unknown_finish_reasons": {"tired": answers}}));
+        assert_eq!(finishing(1), finishing(20));
+
+        let answering = |passed: usize| {
+            let model =
+                json!({"asked": "large", "model": "impostor", "samples": 2 * passed, "passed": passed});
+            topics(json!({"answered_by": [model]}))
+        };
+        assert_eq!(answering(1).len(), 1);
+        assert_eq!(answering(1), answering(20));
+    }
+
+    #[test]
+    fn topic_keeps_names_that_look_like_numbers() {
+        let changing = |file: &str| topics(json!({"method_faults": {"changed_files": [file]}}));
+        assert_ne!(changing("1.txt"), changing("2.txt"));
+
+        let crashing = |worker: &str| topics(json!({"unequal_workers": {"crashing": {worker: 3}}}));
+        assert_ne!(crashing("10.0.0.1"), crashing("10.0.0.2"));
+    }
+
+    #[test]
+    fn caveats_of_one_run_have_different_topics() {
+        let warnings = json!([
+            {"kind": "cut_off", "samples": 2},
+            {"kind": "cut_off_reasoning", "answers": 2, "max_tokens": 100},
+            {"kind": "context_limit", "samples": 2},
+            {"kind": "refused", "samples": 2},
+            {"kind": "no_public_tests", "samples": 2},
+            {"kind": "no_usable_tests", "samples": 2},
+        ]);
+        let topics = topics(json!({
+            "total": 8,
+            "warnings": warnings,
+            "cut_off_loss": {"samples": 2},
+            "judge": {"empty_accepted": 1, "output_unchecked": 1},
+            "unknown_finish_reasons": {"bored": 2, "tired": 2},
+        }));
+
+        let distinct: BTreeSet<&String> = topics.iter().collect();
+        assert_eq!(distinct.len(), 11, "{topics:?}");
     }
 
     #[test]

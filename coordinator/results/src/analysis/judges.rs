@@ -103,6 +103,7 @@ pub(crate) fn deciding_timeouts(
         )
     });
     let mut caveat = Caveat::new(CaveatKind::DifferentJudges, text);
+    caveat.subject = format!("{judges:?}");
     caveat.hint(|texts| texts.warnings.different_judges_hint);
     Some(caveat)
 }

@@ -2,13 +2,14 @@
 
 use roundhouse_proto::Audit;
 use roundhouse_text::line::MESSAGE_CHARS_MAX;
-use roundhouse_text::number::percent;
+use roundhouse_text::number::{percent, without_amounts};
 
 use super::{Findings, is_frequent};
 use crate::model::caveat::{Caveat, CaveatKind, Wording};
 use crate::model::failures::{FailureRemedy, FailureSummary, FailureWarning};
 use crate::model::method_faults::MethodFaults;
 use crate::model::summary::{JudgeSummary, SummaryDocument};
+use crate::sentences::workers::LINES_MAX;
 use crate::sentences::{file_list, fill, report_line};
 
 impl SummaryDocument {
@@ -93,10 +94,12 @@ impl SummaryDocument {
 
         let mut found = Findings::default();
         let packages = self.rules().package_notes();
-        found.add_each(CaveatKind::DoubtfulPackages, |texts| {
-            texts.packages.warnings(&packages, *unused_scores)
-        });
-        found.add_each(CaveatKind::LimitedSandbox, |texts| {
+        found.add_each(
+            CaveatKind::DoubtfulPackages,
+            (&packages, *unused_scores > 0),
+            |texts| texts.packages.warnings(&packages, *unused_scores),
+        );
+        found.add_each(CaveatKind::LimitedSandbox, unsupported, |texts| {
             texts.unsupported(unsupported).into_iter().collect()
         });
         if *samples_uncopied > 0 {
@@ -106,21 +109,29 @@ impl SummaryDocument {
                 })
                 .concerning(*samples_uncopied, *total);
         }
-        found.add_each(CaveatKind::MissingTests, |texts| {
+        found.add_each(CaveatKind::MissingTests, test_caveats, |texts| {
             texts.test_caveats.warnings(test_caveats)
         });
 
-        found.add_each(CaveatKind::UnknownFinish, |texts| {
+        found.add_each(CaveatKind::UnknownFinish, unknown_finish_reasons, |texts| {
             texts.failures.unknown_finishes(unknown_finish_reasons)
         });
         found.add_method_faults(method_faults);
-        found.add_each(CaveatKind::UnequalWorkers, |texts| {
+        for (worker, samples) in unequal_workers.crashing.iter().take(LINES_MAX) {
+            found
+                .add(CaveatKind::UnequalWorkers, |texts| {
+                    texts.unequal_workers.crashing_line(worker, *samples)
+                })
+                .subject
+                .clone_from(worker);
+        }
+        found.add_each(CaveatKind::UnequalWorkers, unequal_workers, |texts| {
             texts.unequal_workers.warnings(unequal_workers)
         });
         if *temperature_ignored {
             found.add(CaveatKind::IdenticalSamples, |texts| texts.answered_by.greedy);
         }
-        found.add_each(CaveatKind::OtherModel, |texts| {
+        found.add_each(CaveatKind::OtherModel, answered_by, |texts| {
             texts.answered_by.warnings(answered_by)
         });
 
@@ -137,7 +148,9 @@ impl SummaryDocument {
         let of_newer_release = saved_caveats
             .iter()
             .filter(|caveat| caveat.kind == CaveatKind::Unknown);
-        found.0.extend(of_newer_release.cloned());
+        for saved in of_newer_release {
+            found.0.push_mut(saved.clone()).subject = format!("{saved:?}");
+        }
         found.0
     }
 }
@@ -166,7 +179,7 @@ impl Caveat {
         caveat
             .concerning(*early, *total)
             .hint(|texts| texts.failures.remedy(*remedy));
-        caveat.subject = Some(message);
+        caveat.subject = without_amounts(&message);
         caveat
     }
 }
@@ -191,7 +204,8 @@ impl Findings {
                     texts.failures.refused,
                     &[requests_refused, samples_refused, &reason],
                 )
-            });
+            })
+            .subject = reason.clone();
         }
 
         if !changed_files.is_empty() {
@@ -199,17 +213,20 @@ impl Findings {
             let names = report_line(&names.join(", "), MESSAGE_CHARS_MAX);
             self.add(CaveatKind::ChangedFiles, |texts| {
                 fill(texts.failures.changed_files, &[&names])
-            });
+            })
+            .subject = file_list(changed_files);
         }
         if !earlier_files.is_empty() {
             self.add(CaveatKind::PossibleCaches, |texts| {
                 fill(texts.failures.earlier_files, &[&file_list(earlier_files)])
-            });
+            })
+            .subject = file_list(earlier_files);
         }
         if !shared_files.is_subset(earlier_files) {
             self.add(CaveatKind::SharedFiles, |texts| {
                 fill(texts.failures.shared_files, &[&file_list(shared_files)])
-            });
+            })
+            .subject = file_list(shared_files);
         }
 
         if *samples_without_call > 0 {
@@ -261,7 +278,8 @@ impl Findings {
             self.add(CaveatKind::LenientChecker, |texts| {
                 fill(texts.warnings.unchecked, &[&output_unchecked])
             })
-            .hint(|texts| texts.warnings.unchecked_hint);
+            .hint(|texts| texts.warnings.unchecked_hint)
+            .subject = "interactor".into();
         }
     }
 

@@ -40,7 +40,7 @@ impl Findings {
             };
             let caveat = self.add(kind, text).concerning(samples, total);
             caveat.hint(|texts| texts.failures.remedy(remedy));
-            caveat.subject = Some(cause(&Texts::EN).to_owned());
+            caveat.subject = format!("{remedy:?}");
         };
 
         match warning {
@@ -73,7 +73,8 @@ impl Findings {
                     fill(texts.warnings.reasoning, &[&max_tokens, &answers])
                 })
                 .concerning(answers, total)
-                .hint(|texts| texts.warnings.reasoning_hint);
+                .hint(|texts| texts.warnings.reasoning_hint)
+                .subject = "reasoning".into();
             }
             SessionWarning::UnmarkedReasoning { samples } => {
                 self.add(CaveatKind::JudgedDrafts, |texts| {
@@ -93,7 +94,8 @@ impl Findings {
                     fill(texts.warnings.no_usable_tests, &[&samples, &total])
                 })
                 .concerning(samples, total)
-                .hint(|texts| texts.warnings.no_usable_tests_hint);
+                .hint(|texts| texts.warnings.no_usable_tests_hint)
+                .subject = "own tests".into();
             }
             SessionWarning::OlderExtraction { samples } => {
                 self.add(CaveatKind::OlderExtraction, |texts| {

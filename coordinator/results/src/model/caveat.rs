@@ -2,7 +2,6 @@
 
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
-use roundhouse_text::number::without_amounts;
 use serde::{Deserialize, Serialize};
 
 /// A caveat. It is saved with its wording, so that Python and other releases can show any kind.
@@ -27,9 +26,10 @@ pub struct Caveat {
     /// The share of the samples that it concerns, in thousandths, or 0 if that is unknown.
     #[serde(skip)]
     pub(crate) extent: usize,
-    /// What tells it from others of its kind, if its text varies in more than that.
+    /// The facts that tell it from others of its kind, such as a worker's name. It never depends on the wording, and is
+    /// empty if those others differ only in their counts.
     #[serde(skip)]
-    pub(crate) subject: Option<String>,
+    pub(crate) subject: String,
 }
 
 /// The kinds of caveats.
@@ -101,9 +101,9 @@ pub struct Wording {
 }
 
 impl Caveat {
-    /// Returns a text that is equal for caveats that differ only in their counts.
+    /// Returns a key that is equal for caveats of the same kind and subject.
     pub fn topic(&self) -> String {
-        without_amounts(self.subject.as_ref().unwrap_or(&self.text.en))
+        format!("{:?}:{}", self.kind, self.subject)
     }
 
     /// Returns the names of the kinds in a list, each once.

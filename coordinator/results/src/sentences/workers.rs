@@ -9,7 +9,7 @@ use super::{fill, report_line};
 use crate::model::unequal_workers::{SamplesByWorker, UnequalWorkers, WorkerGroups};
 
 /// The number of lines of each kind. summary.json has all findings.
-const LINES_MAX: usize = 10;
+pub(crate) const LINES_MAX: usize = 10;
 /// Stands in a command for a name that the user has to fill in.
 const ANY_WORKER: &str = "WORKER";
 
@@ -26,16 +26,17 @@ words! {
 }
 
 impl WorkerTexts {
-    /// Returns a warning for each difference between the workers.
+    /// Returns the warning about a worker on which the method only crashes.
+    pub(crate) fn crashing_line(&self, worker: &String, samples: usize) -> String {
+        fill(
+            self.crashing,
+            &[&list([worker]), &samples, &drain_command(worker)],
+        )
+    }
+
+    /// Returns a warning for each other difference between the workers.
     pub(crate) fn warnings(&self, workers: &UnequalWorkers) -> Vec<String> {
         let mut lines = Vec::new();
-        for (worker, samples) in workers.crashing.iter().take(LINES_MAX) {
-            lines.push(fill(
-                self.crashing,
-                &[&list([worker]), samples, &drain_command(worker)],
-            ));
-        }
-
         if let Some(first) = workers.all_crashing.keys().next() {
             let worker = if workers.all_crashing.len() == 1 {
                 first

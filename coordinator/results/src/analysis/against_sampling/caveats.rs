@@ -11,7 +11,6 @@ use super::{Outcome, SamplingComparison};
 use crate::analysis::tried_methods::is_direct;
 use crate::caveats::Findings;
 use crate::model::caveat::{Caveat, CaveatKind, ComparedSide, Wording};
-use crate::sentences::workers::drain_command;
 use crate::sentences::{Texts, file_list, fill};
 
 /// A longer value of a setting, such as a hash, is not shown.
@@ -209,10 +208,11 @@ fn caveats_of_sides(sides: &Sides<'_>, own: &[Caveat]) -> Vec<Caveat> {
 
     let mut named = Vec::new();
     for (mut name, mut caveat) in of_method {
-        if let Some(twin) = of_baseline
-            .iter()
-            .position(|(_, other)| other.text == caveat.text)
-        {
+        let for_baseline = Caveat {
+            side: Some(ComparedSide::Baseline),
+            ..caveat.clone()
+        };
+        if let Some(twin) = of_baseline.iter().position(|(_, other)| *other == for_baseline) {
             of_baseline.remove(twin);
             name = Wording::new(|texts| texts.retry.both_sides);
             caveat.side = None;
@@ -248,8 +248,8 @@ fn unsaid(side: ComparedSide, runs: &Side<'_>, own: &[Caveat]) -> Vec<(Wording, 
                 .any(|own| own.kind == caveat.kind && own.side == caveat.side);
             let is_new = earlier_topics.insert(caveat.topic()) || summary.stage.is_none();
             // A crashing worker is a reason of the outcome, whose next step has the whole command.
-            let mut crashing = summary.unequal_workers.crashing.keys();
-            let is_reason = crashing.any(|worker| caveat.text.en.contains(&drain_command(worker)));
+            let is_reason = caveat.kind == CaveatKind::UnequalWorkers
+                && summary.unequal_workers.crashing.contains_key(&caveat.subject);
             if is_new && !has_own && !is_reason {
                 unsaid.push((name.clone(), caveat));
             }

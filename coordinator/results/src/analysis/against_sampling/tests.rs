@@ -258,6 +258,26 @@ fn differing_copies_and_modules_only_warn() {
 }
 
 #[test]
+fn only_the_crashing_worker_is_left_to_the_outcome() {
+    let mut method = run(&["P"], 100);
+    let workers = &mut summary_of(&mut method).unequal_workers;
+    let groups = ["one", "two"].map(|worker| [worker.to_owned()].into());
+    workers.crashing = [("one".to_owned(), 3)].into();
+    workers.differing_files = [("coordinator drain one.txt".to_owned(), groups.into())].into();
+
+    let caveats = compare_at(&run(&["hh"], 100), &method, &Prices::new()).caveats;
+    let about_workers: Vec<&str> = caveats
+        .iter()
+        .filter(|caveat| caveat.kind == CaveatKind::UnequalWorkers)
+        .map(|caveat| caveat.text.en.as_str())
+        .collect();
+    assert!(
+        matches!(about_workers[..], [only] if only.contains("one.txt")),
+        "{about_workers:?}"
+    );
+}
+
+#[test]
 fn unfinished_run_tells_only_what_holds_either_way() {
     let unfinished = [Reason::Unfinished { samples: 10 }];
     assert_eq!(compare(&["Ph", "Ph"], &["f", "O"], 100).reasons, unfinished);

@@ -81,7 +81,8 @@ impl ScoreTable {
     }
 
     /// Returns the caveats of all scores and comparisons, each after the directory of its run. A run's own caveat is left
-    /// out if one of its comparisons quotes it.
+    /// out if one of its comparisons has that kind, since a comparison lists the caveats of its runs, apart from those about
+    /// crashing workers.
     pub fn caveats(&self) -> Vec<(&str, &Caveat)> {
         let mut all = Vec::new();
         for cell in &self.cells {
@@ -93,10 +94,10 @@ impl ScoreTable {
                 .iter()
                 .filter(involves_run)
                 .flat_map(|row| row.figures.caveats());
-            let unquoted = cell
-                .caveats
-                .iter()
-                .filter(|own| !compared.clone().any(|other| other.text.quotes(&own.text)));
+            let unquoted = cell.caveats.iter().filter(|own| {
+                compared.clone().all(|other| other.kind != own.kind)
+                    || cell.unequal_workers.crashing.contains_key(&own.subject)
+            });
             all.extend(unquoted.map(|caveat| (cell.run.as_str(), caveat)));
         }
 
