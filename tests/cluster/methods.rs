@@ -415,7 +415,7 @@ fn first_run_names_a_file_that_only_one_host_has() {
     }
 
     let output = lab.expect(EXPERIMENT, "own.txt (linked against plain)", "ww");
-    assert!(!output.contains("differs between"), "{output}");
+    assert_has(&output, "`own.txt` differs between `linked` and `plain`");
 }
 
 #[test]

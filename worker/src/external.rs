@@ -47,7 +47,7 @@ pub(crate) use host::MethodHost;
 pub use installed::{InstalledMethod, MethodFileError, split_function};
 pub use launch::WITHHELD_VARIABLE;
 pub(crate) use offered::OfferedMethods;
+pub use reads::MethodPlace;
 pub(crate) use reads::SubmittedSource;
-pub use reads::{MethodPlace, source_rank};
 pub use secrets::{SecretScreen, has_url_with_password, sets_secret};
 pub(crate) use stored::StoredSteps;

@@ -28,7 +28,6 @@ use tokio::process::Command;
 pub use self::content::MethodPlace;
 pub(crate) use self::edits::SubmittedSource;
 pub(super) use self::edits::{OwnWrites, edited_main_file, is_undone};
-pub use self::sources::source_rank;
 use self::trace::TraceReader;
 use super::function::interpreter_of;
 use super::installed::InstalledMethod;

@@ -47,7 +47,7 @@ impl MethodPlace {
 }
 
 /// Returns the place of a file's extension among those of source and prompts.
-pub fn source_rank(path: &Path) -> Option<usize> {
+pub(in crate::external) fn source_rank(path: &Path) -> Option<usize> {
     let extension = path.extension()?;
     EXTENSIONS.iter().position(|known| extension == *known)
 }

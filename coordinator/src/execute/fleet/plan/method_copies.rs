@@ -8,7 +8,7 @@ use roundhouse_proto::check::CheckQuestion;
 use roundhouse_proto::method_files::FileContent;
 use roundhouse_proto::{MethodId, MethodSelector};
 use roundhouse_text::quote::quoted;
-use roundhouse_worker::external::{InstalledMethod, MethodPlace, source_rank};
+use roundhouse_worker::external::{InstalledMethod, MethodPlace};
 
 use crate::client::CoordinatorConnection;
 use crate::console::exit_code::{WithHint as _, usage};
@@ -92,7 +92,7 @@ pub(super) fn review(
     Ok(())
 }
 
-/// Prints the warnings about the files that the run `spec` has read, as far as its caveats cannot name them.
+/// Prints the warnings about the files that the run `spec` has read, which may have been unknown when it was planned.
 pub(crate) async fn review_afterwards(
     client: &CoordinatorConnection,
     spec: &RunSpec,
@@ -115,12 +115,10 @@ pub(crate) async fn review_afterwards(
     };
     let copies = gather(client, selector, &[&mut run]).await?;
 
-    // A caveat names a file that only some hosts have if the snapshot of the source has it. That snapshot leaves out files
-    // such as `.env`, `../prompt.txt` and `table.csv`.
+    // A caveat names a file that the samples have read in several forms. It names one that only some hosts have only if
+    // the snapshot of the source shows that, which leaves out files such as `.env`, and workers that joined later.
     let mut differing = copies.differing_files();
-    differing.retain(|file| {
-        !file.is_established && (file.name.starts_with('.') || source_rank(file.name.as_ref()).is_none())
-    });
+    differing.retain(|file| !file.is_established);
     if !differing.is_empty() && step.unpaid_count() > 0 {
         warning!("{}", describe(&quoted(&method.id.name), &differing));
     }
