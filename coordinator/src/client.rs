@@ -33,6 +33,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use roundhouse_core::record::CancelCause;
 use roundhouse_core::runs::error_cause::RetryScope;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
@@ -354,6 +355,21 @@ impl CoordinatorConnection {
             }) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Cancels a run, and returns its new status.
+    pub(crate) async fn cancel(
+        &self,
+        run: RunId,
+        reason: &str,
+        cause: CancelCause,
+    ) -> Result<SeenRun, ClientError> {
+        let request = v1::CancelRequest {
+            run: run.into(),
+            reason: reason.to_owned(),
+            is_for_edit: Some(cause.to_wire()),
+        };
+        Ok(self.call(ControlClient::cancel, request).await?.try_into()?)
     }
 
     /// Reopens the samples of `run` that were cancelled or have an error within `scope`, and returns their number.

@@ -8,16 +8,15 @@ use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::shell::shell_word;
-use roundhouse_proto::wire::v1;
 use roundhouse_runtime::access::CoordinatorArgs;
 use roundhouse_text::run_id::brief;
 
+use crate::client::CoordinatorConnection;
 use crate::client::listing::RunScope;
 use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
 use crate::client::run_status::note_other_comparisons;
 use crate::client::seen::SeenRun;
 use crate::client::table::print;
-use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, nothing_to_do};
 use crate::console::messages::{hint, note, notice};
 use crate::flags::run_at::RUN_OR_EXPERIMENT;
@@ -90,16 +89,10 @@ impl Cancellation<'_> {
             self.has_dropped_jobs.set(true);
         }
 
-        let request = v1::CancelRequest {
-            run: run.run.into(),
-            reason: self.reason.to_owned(),
-            is_for_edit: Some(CancelCause::Other.to_wire()),
-        };
         Ok(self
             .client
-            .call(ControlClient::cancel, request)
-            .await?
-            .try_into()?)
+            .cancel(run.run, self.reason, CancelCause::Other)
+            .await?)
     }
 
     async fn cancel_experiment(&self, experiment: &OwnExperiment<'_>) -> anyhow::Result<ExitCode> {

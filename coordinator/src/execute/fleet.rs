@@ -16,7 +16,6 @@ mod watch;
 use std::process::ExitCode;
 
 use roundhouse_core::limits::pricing::RunBudget;
-use roundhouse_core::run::RunSpec;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_text::run_id::brief;
 
@@ -31,10 +30,9 @@ use super::experiment::ending::{Ending, has_only_crashed};
 use super::planned::describe_steps;
 use super::tally::Tally;
 use crate::client::CoordinatorConnection;
-use crate::client::seen::SeenRun;
 use crate::client::stored_runs::SubmitOutput;
 use crate::client::table::{print, print_json_or};
-use crate::console::exit_code::{INTERRUPTED, WithHint as _, usage};
+use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::language;
 use crate::console::messages::{note, notice, suggestion};
 use crate::console::verbosity;
@@ -55,7 +53,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     let drives_comparisons = check_coordinator(client, request).await?;
 
     let cache = &ProblemCache::default();
-    let mut plan = RunPreparer::new(client, request, cache).await?.plan()?;
+    let plan = RunPreparer::new(client, request, cache).await?.plan()?;
     if request.output == FleetOutput::Estimate {
         print_estimate(client, request, &plan.runs).await?;
         return Ok(ExitCode::SUCCESS);
@@ -65,7 +63,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     let is_handed_over = drives_comparisons && !plan.baselines.is_empty();
     let waits = request.output == FleetOutput::Follow;
     if !request.is_experiment {
-        submit_single_run(submitter, &mut plan.runs).await
+        submit_single_run(submitter, plan).await
     } else if is_handed_over && waits {
         hand_over_and_watch(submitter, plan).await
     } else if is_handed_over {
@@ -77,19 +75,42 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     }
 }
 
-/// Submits the one run of a request that is no experiment.
-async fn submit_single_run(
-    mut submitter: Submitter<'_>,
-    runs: &mut [PlannedFleetRun],
-) -> anyhow::Result<ExitCode> {
+/// Submits the one run of a request that is no experiment, and follows it or says where to find it.
+async fn submit_single_run(mut submitter: Submitter<'_>, mut plan: FleetPlan) -> anyhow::Result<ExitCode> {
     let Submitter { client, request, .. } = submitter;
-    let output = submitter.submit(&mut runs[0]).await?;
+    let output = submitter.submit(&mut plan.runs[0]).await?;
 
-    let code = report_run(client, request, &runs[0].setup.built.spec, &output).await?;
-    if request.output == FleetOutput::Follow && code != INTERRUPTED.into() {
-        review_files(client, runs).await;
+    let known = if output.repeated {
+        client.run(output.run).await?
+    } else {
+        None
+    };
+    if let Some(known) = &known {
+        upload::explain_repeated(client, &request.runs[0], known).await;
     }
-    Ok(code)
+    if request.output == FleetOutput::Follow {
+        let followed = watch::run::follow(client, request, &plan.runs[0].setup.built.spec).await?;
+        if followed.end.is_some() {
+            review_files(client, &plan.runs).await;
+        }
+        return Ok(followed.code);
+    }
+
+    let text = format!("{}\n{}\n", output.run, output.dir);
+    print_json_or(request.output == FleetOutput::Json, &output, &text)?;
+
+    let id = brief(output.run);
+    let fetch = client.command(&format!("fetch {id}"));
+    if known.is_some_and(|known| known.state.is_at_rest()) {
+        suggestion!("download its files with `{fetch}`");
+    } else {
+        suggestion!(
+            "see its progress with `{}`, or follow it by repeating this command with `--wait`; download its \
+             files with `{fetch}`",
+            client.command(&format!("status {id}"))
+        );
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Leaves a comparison to the coordinator, and shows it until its conclusion.
@@ -218,42 +239,6 @@ async fn print_estimate(
         }
     }
     print(&describe_steps(runs))
-}
-
-/// Follows a run that is not part of an experiment, or says where to find it.
-async fn report_run(
-    client: &CoordinatorConnection,
-    request: &FleetRequest,
-    spec: &RunSpec,
-    output: &SubmitOutput,
-) -> anyhow::Result<ExitCode> {
-    let known: Option<SeenRun> = if output.repeated {
-        client.run(spec.run).await?
-    } else {
-        None
-    };
-    if let Some(known) = &known {
-        upload::explain_repeated(client, &request.runs[0], known).await;
-    }
-    if request.output == FleetOutput::Follow {
-        return Ok(watch::run::follow(client, request, spec).await?.code);
-    }
-
-    let text = format!("{}\n{}\n", output.run, output.dir);
-    print_json_or(request.output == FleetOutput::Json, output, &text)?;
-
-    let id = brief(spec.run);
-    let fetch = client.command(&format!("fetch {id}"));
-    if known.is_some_and(|known| known.state.is_at_rest()) {
-        suggestion!("download its files with `{fetch}`");
-    } else {
-        suggestion!(
-            "see its progress with `{}`, or follow it by repeating this command with `--wait`; download its \
-             files with `{fetch}`",
-            client.command(&format!("status {id}"))
-        );
-    }
-    Ok(ExitCode::SUCCESS)
 }
 
 fn print_experiment(request: &FleetRequest, runs: &[PlannedFleetRun]) -> anyhow::Result<ExitCode> {

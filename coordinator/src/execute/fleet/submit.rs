@@ -24,7 +24,7 @@ use super::plan::PlannedFleetRun;
 use crate::client::run_status::{OUTDATED, REPLACED, is_cancelled_for_edit};
 use crate::client::seen::SeenRun;
 use crate::client::stored_runs::SubmitOutput;
-use crate::client::{ClientError, ControlClient, CoordinatorConnection};
+use crate::client::{ControlClient, CoordinatorConnection};
 use crate::console::messages::{hint, note, notice, warning};
 use crate::request::{FleetRequest, Reuse};
 
@@ -182,8 +182,8 @@ async fn cancel_replaced(
 ) -> anyhow::Result<()> {
     for run in open_replaced_runs(client, subdirectory, spec).await? {
         let name = brief(run);
-        match cancel(client, run, REPLACED, CancelCause::Other).await {
-            Ok(()) => notice!("run {name} is cancelled, because `--new` has replaced it"),
+        match client.cancel(run, REPLACED, CancelCause::Other).await {
+            Ok(_) => notice!("run {name} is cancelled, because `--new` has replaced it"),
             Err(error) => warning!(
                 "run {name} is replaced, but may still call the model, since it cannot be cancelled: {error}"
             ),
@@ -203,8 +203,8 @@ async fn cancel_outdated(client: &CoordinatorConnection, outdated: &[RunId]) -> 
         }
 
         let name = brief(run);
-        match cancel(client, run, OUTDATED, CancelCause::Edit).await {
-            Ok(()) => notice!("run {name} is cancelled, because {OUTDATED}"),
+        match client.cancel(run, OUTDATED, CancelCause::Edit).await {
+            Ok(_) => notice!("run {name} is cancelled, because {OUTDATED}"),
             Err(error) => warning!(
                 "run {name} has an earlier version of the method, but may still call the model, since it cannot be \
                  cancelled: {error}"
@@ -271,20 +271,6 @@ async fn reopen_if_outdated(client: &CoordinatorConnection, known: &SeenRun) -> 
         client.retry(known.run, RetryScope::All).await?;
     }
     Ok(())
-}
-
-async fn cancel(
-    client: &CoordinatorConnection,
-    run: RunId,
-    reason: &str,
-    cause: CancelCause,
-) -> Result<(), ClientError> {
-    let request = v1::CancelRequest {
-        run: run.into(),
-        reason: reason.to_owned(),
-        is_for_edit: Some(cause.to_wire()),
-    };
-    client.call(ControlClient::cancel, request).await.map(drop)
 }
 
 /// Gives `spec` the ids that its sources have on the coordinator. One that was just submitted may have an id of its owner's.
