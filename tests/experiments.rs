@@ -32,12 +32,16 @@ struct Lab {
 struct GatedModel {
     server: ModelServer,
     is_open: Arc<AtomicBool>,
+    /// Whether it answers problems with an error.
+    refuses: Arc<AtomicBool>,
 }
 
 impl GatedModel {
     fn start() -> Self {
         let is_open = Arc::new(AtomicBool::new(true));
         let gate = Arc::clone(&is_open);
+        let refuses = Arc::new(AtomicBool::new(false));
+        let refusing = Arc::clone(&refuses);
         let serial = AtomicUsize::new(0);
 
         let server = ModelServer::start(move |request| {
@@ -46,6 +50,13 @@ impl GatedModel {
                     code: 503,
                     headers: Vec::new(),
                     body: "unavailable".to_owned(),
+                };
+            }
+            if has(request, "Double") && refusing.load(Ordering::SeqCst) {
+                return ScriptedResponse::Status {
+                    code: 400,
+                    headers: Vec::new(),
+                    body: "invalid request".to_owned(),
                 };
             }
             if has(request, "Double") {
@@ -64,7 +75,11 @@ impl GatedModel {
                 serial.fetch_add(1, Ordering::SeqCst)
             ))
         });
-        Self { server, is_open }
+        Self {
+            server,
+            is_open,
+            refuses,
+        }
     }
 
     fn hold(&self) {

@@ -1,9 +1,11 @@
 //! Whichever way two overlapping commands have stopped, neither a command nor its hint pays for an answer twice.
 
+use std::sync::atomic::Ordering;
+
 use roundhouse_tests::host::has_sandbox;
 use roundhouse_tests::{ProcessOutput, assert_has, wait_until};
 
-use super::Lab;
+use super::{Lab, write};
 
 const SECOND_BILL: &str = "may pay for answers";
 
@@ -176,4 +178,75 @@ fn budget_reaches_no_overtaken_baseline_through_its_method() {
         compare("--method mine --limit 3 --budget-tokens 2000000 --wait"),
         calls + 2 + 2
     );
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn run_with_errors_takes_the_answers_of_an_unfinished_one() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.model.refuses.store(true, Ordering::SeqCst);
+    lab.submit_direct("--limit 1");
+    let refused_calls = lab.calls_at_rest();
+    assert_eq!(lab.fleet.runs()[0]["state"], "incomplete");
+    lab.model.refuses.store(false, Ordering::SeqCst);
+    lab.stop_during_first_call("--limit 3", "pause");
+
+    assert_has(&lab.submit_direct("--limit 1 --wait").stdout, "(1/1)");
+    assert_eq!(lab.calls_at_rest(), refused_calls + 1);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn replacing_run_names_the_budget_that_stops_it() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    write(&lab.fleet.place, "paper.toml", "");
+    lab.submit_direct("--config paper.toml --limit 4 --budget-tokens 1");
+    lab.fleet.wait_for_rest();
+    let one_call = &lab.fleet.runs()[0]["usage"];
+    let one_call = one_call["input"].as_u64().unwrap() + one_call["output"].as_u64().unwrap();
+    lab.submit_direct(&format!(
+        "--config paper.toml --limit 3 --budget-tokens {}",
+        one_call + 1
+    ));
+    assert_eq!(lab.calls_at_rest(), 2);
+
+    lab.submit_direct("--config paper.toml --limit 4");
+    assert_eq!(lab.calls_at_rest(), 2);
+    let replacing = lab.fleet.runs().pop().unwrap();
+    let status = lab.client(&format!("status {}", replacing["run"]));
+    lab.client(&format!("resume {} --budget-tokens 1000000", replacing["run"]));
+
+    assert_has(&status.stderr, "--budget-tokens MORE");
+    assert_eq!(lab.calls_at_rest(), 4);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn runs_that_wait_for_a_paused_one_share_its_open_samples() {
+    if !has_sandbox() {
+        return;
+    }
+
+    let lab = Lab::start();
+    lab.model.hold();
+    let first = lab.submit_direct("--limit 4").stdout;
+    lab.model.await_first_call();
+    lab.submit_direct("--limit 2");
+    lab.submit_direct("--limit 3");
+
+    lab.client(&format!("pause {}", first.lines().next().unwrap()));
+    lab.model.release();
+
+    wait_until("both later runs are complete", || {
+        lab.fleet.runs()[1..].iter().all(|run| run["state"] == "complete")
+    });
+    assert_eq!(lab.calls_at_rest(), 3);
 }

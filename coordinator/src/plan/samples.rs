@@ -98,10 +98,14 @@ impl<'a> Offer<'a> {
         self.finished_count == self.sessions.len()
     }
 
+    /// Whether a fleet is still drawing its samples, so that a pause or a cancellation could leave some of them open.
+    fn may_stop_short(&self) -> bool {
+        self.candidate.is_active() && !self.candidate.has_all_answers()
+    }
+
     /// Whether it may have yet to copy from its own sources, and so would have nothing if it were cancelled.
     fn may_await_sources(&self) -> bool {
-        let candidate = self.candidate;
-        candidate.is_active() && !candidate.run.sources.is_empty() && !candidate.has_all_answers()
+        self.may_stop_short() && !self.candidate.run.sources.is_empty()
     }
 
     /// Whether its samples may stand beside those of other runs, and beside new ones.
@@ -188,7 +192,7 @@ pub(super) fn find_sources<'a>(
     // Even a source that adds nothing is listed, since another model may have answered those before it.
     let needs_others = offers
         .first()
-        .is_some_and(|first| !first.is_complete() || first.may_await_sources());
+        .is_some_and(|first| !first.is_complete() || first.may_stop_short());
     offers.truncate(if needs_others { SOURCES_MAX } else { 1 });
     offers
 }

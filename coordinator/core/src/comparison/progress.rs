@@ -64,9 +64,9 @@ pub enum OmissionRemedy {
 impl From<StopReason> for Omission {
     fn from(reason: StopReason) -> Self {
         let hint = match reason {
-            StopReason::Paused(_) => "to continue it, resume that run",
+            StopReason::Paused(_) => "`coordinator status` with that run's id says how to continue it",
             StopReason::Cancelled(_) => {
-                "to continue it, retry that run unless it is complete, and then repeat the command"
+                "to continue it, repeat the command with `--wait`, which says whether that run needs `retry`"
             }
             StopReason::Deleted(_) | StopReason::Revoked => "to continue it, repeat the command",
             StopReason::OtherVersion => "to continue it, undo the edit and repeat the command",

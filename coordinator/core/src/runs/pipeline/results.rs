@@ -233,6 +233,9 @@ impl Run {
             &IdleReason::Unjudged
         } else if self.idle.is_none() && self.rests_after_crashes() {
             &IdleReason::Crashes
+        } else if self.idle == Some(IdleReason::Source) && self.budget_reached().is_some() {
+            // Only a higher budget helps this run. With that, it may not even wait for its source.
+            &IdleReason::Budget
         } else {
             self.idle.as_ref()?
         };

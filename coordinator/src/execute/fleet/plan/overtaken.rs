@@ -73,10 +73,8 @@ impl Overtaking<'_> {
         let is_about_to_ask = by.goes_on() && by.lacks_answers() && run.state.is_at_rest();
         let were_paused_together =
             run.is_paused_by_user() && by.is_paused_by_user() && run.answer_count() >= shared_count;
-        // Otherwise a sample that always ends in an error would make a new run with every command.
-        let may_share_errors = matches!(run.state, RunState::Incomplete { .. }) && by.lacks_answers();
 
-        shared_count > 0 && (by.calls_n > 0 || is_about_to_ask) && !were_paused_together && !may_share_errors
+        shared_count > 0 && (by.calls_n > 0 || is_about_to_ask) && !were_paused_together
     }
 }
 
