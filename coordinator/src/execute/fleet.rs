@@ -168,11 +168,11 @@ async fn print_ending(
     let FleetBackEnd { client, request, .. } = *back_end;
     if !tally.is_interrupted() {
         review_files(client, &plan.runs).await;
-    }
 
-    if verbosity::is_on_screen() && !tally.is_interrupted() && !has_only_crashed(back_end, &plan) {
-        let fetch = client.command(&format!("fetch {}", shell_word(&request.subdirectory)));
-        note!("`{fetch}` downloads the runs");
+        if verbosity::is_on_screen() && !has_only_crashed(back_end, &plan) {
+            let fetch = client.command(&format!("fetch {}", shell_word(&request.subdirectory)));
+            note!("`{fetch}` downloads the runs");
+        }
     }
 
     let stopping_budget = if tally.is_interrupted() || tally.unfinished().is_empty() {

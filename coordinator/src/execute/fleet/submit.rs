@@ -68,9 +68,9 @@ impl<'a> Submitter<'a> {
         let spec = &run.setup.built.spec;
         if output.repeated {
             continue_source(self.client, spec).await?;
-        }
-        if output.repeated && self.request.is_experiment {
-            continue_run(self.client, spec.run, spec.calls.budget).await?;
+            if self.request.is_experiment {
+                continue_run(self.client, spec.run, spec.calls.budget).await?;
+            }
         }
         Ok(output)
     }
