@@ -4,7 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Stdio;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
@@ -279,6 +280,41 @@ fn fleet_draws_stages_within_its_budget_and_repeats_losses() {
         assert_has(&submit(flags, 0), "at that cost");
         assert_eq!(comparison.calls(), 8 + 6 + 2 + 3 + 1);
     }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn comparisons_that_plan_a_stage_at_once_share_its_samples() {
+    let are_submitted = Arc::new(AtomicBool::new(false));
+    let gate = Arc::clone(&are_submitted);
+    let stage_checks = AtomicUsize::new(0);
+    let server = ModelServer::start(move |request| {
+        if request.body.to_string().contains("This is") {
+            wait_until("both are submitted", || gate.load(Ordering::SeqCst));
+        } else if gate.load(Ordering::SeqCst) {
+            stage_checks.fetch_add(1, Ordering::SeqCst);
+            wait_until("both have planned a stage", || {
+                stage_checks.load(Ordering::SeqCst) >= 2
+            });
+        }
+        answer(request)
+    });
+    let comparison = Comparison {
+        server,
+        ..Comparison::losing(&[])
+    };
+    let fleet = comparison.fleet();
+
+    for ids in ["hard", "easy,hard"] {
+        let url = &fleet.url;
+        let line = format!("submit {FLAGS} {AUTO} --method ./four --ids {ids} --coordinator {url}");
+        comparison.command(&line, 0);
+    }
+    are_submitted.store(true, Ordering::SeqCst);
+    fleet.wait_for_rest();
+
+    // The larger comparison alone makes as many calls.
+    assert_eq!(comparison.calls(), 8 + 6 + 2 + 3);
 }
 
 #[test]

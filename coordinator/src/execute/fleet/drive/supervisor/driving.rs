@@ -1,6 +1,6 @@
 //! Performs the driver's decisions for one submitted comparison, until nothing is left to do.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use crate::execute::driver::facts::{RunStatus, StageOutline, StoredFacts};
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::driver::{Command, Decision, Driver, Obstacle, RunEnd, StartOrder};
 use crate::execute::fleet::drive::facts;
+use crate::execute::fleet::plan::history::ExperimentHistory;
 use crate::execute::fleet::plan::stages::{DerivedStage, StagePlanner};
 use crate::plan::ModelCheck;
 use crate::saved_runs::read_alone;
@@ -37,8 +38,7 @@ const RECHECKS: &str = "the coordinator keeps asking the server for a day; after
 /// One attempt at a comparison.
 struct Attempt<'a> {
     mandate: &'a Mandate<'a>,
-    /// The runs that `--new` has replaced.
-    superseded: BTreeSet<RunId>,
+    planner: StagePlanner<'a>,
     /// The later stages. In the driver's numbering, they follow the planned runs.
     stages: Vec<DerivedStage>,
     rest: ComparisonRest,
@@ -100,8 +100,8 @@ impl StoredFacts for Attempt<'_> {
     }
 }
 
-impl<'a> Attempt<'a> {
-    fn run(mandate: &'a Mandate<'a>) -> anyhow::Result<()> {
+impl Attempt<'_> {
+    fn run(mandate: &Mandate<'_>) -> anyhow::Result<()> {
         let comparison = &mandate.comparison;
         // The run may also have been deleted while no coordinator was up.
         if let Some(deleted) = comparison
@@ -111,9 +111,14 @@ impl<'a> Attempt<'a> {
             return wait_for(mandate.give_up(StopReason::Deleted(deleted).into()));
         }
 
-        let mut attempt = Self {
+        let history = wait_for(ExperimentHistory::read(&mandate.client, &comparison.experiment))?;
+        let mut attempt = Attempt {
             mandate,
-            superseded: wait_for(mandate.superseded_runs())?,
+            planner: StagePlanner {
+                client: &mandate.client,
+                subdirectory: &comparison.experiment,
+                superseded: &history.superseded,
+            },
             stages: Vec::new(),
             rest: ComparisonRest::default(),
             marks_at_skip: BTreeMap::new(),
@@ -132,7 +137,7 @@ impl<'a> Attempt<'a> {
                 Decision::GiveUp(_, error) => return Err(error),
                 Decision::Conclude => {
                     attempt.rest.marks.extend(attempt.marks_at_skip);
-                    return wait_for(mandate.conclude(attempt.rest, &attempt.superseded));
+                    return wait_for(mandate.conclude(attempt.rest, &history.superseded));
                 }
             }
         }
@@ -172,7 +177,9 @@ impl<'a> Attempt<'a> {
 
         match command {
             Command::Start => mandate.start(&planned[run])?,
-            Command::DrawStage(wanted) => mandate.draw(&wanted, &mut self.stages[run - planned.len()])?,
+            Command::DrawStage(wanted) => {
+                mandate.draw(&wanted, &mut self.stages[run - planned.len()], &self.planner)?;
+            }
             Command::Follow => driver.record_end(run, wait_for(self.follow(run))?),
             Command::RepeatLosses(count) => {
                 wait_for(mandate.repeat_losses(self.id(run), count))?;
@@ -230,7 +237,7 @@ impl<'a> Attempt<'a> {
 
     async fn plan_stage(&mut self, wanted: &WantedStage) -> anyhow::Result<StageOutline> {
         let settings = &self.mandate.comparison.runs[wanted.baseline].settings;
-        let stage = self.planner().plan(wanted, settings).await?;
+        let stage = self.planner.plan(wanted, settings).await?;
         if !stage.step.is_new() {
             let turn = self.mandate.turn().await?;
             turn.store(|comparison| {
@@ -257,20 +264,12 @@ impl<'a> Attempt<'a> {
         }
 
         self.mandate
-            .checking(async |policy| self.planner().check_model(first, &stage.spec, policy).await)
+            .checking(async |policy| self.planner.check_model(first, &stage.spec, policy).await)
     }
 
     fn omit(&mut self, omission: Omission) {
         if !self.rest.omissions.contains(&omission) {
             self.rest.omissions.push(omission);
-        }
-    }
-
-    fn planner(&self) -> StagePlanner<'_> {
-        StagePlanner {
-            client: &self.mandate.client,
-            subdirectory: &self.mandate.comparison.experiment,
-            superseded: &self.superseded,
         }
     }
 

@@ -1,7 +1,6 @@
 //! What one driver may do for a comparison. Its mandate ends as soon as a user changes or replaces that comparison.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,18 +122,6 @@ impl<'a> Mandate<'a> {
     pub(super) async fn view(&self, run: RunId) -> anyhow::Result<RunView> {
         let view = self.query(move |core, now| core.run_view(now, run)).await?;
         view.with_context(|| format!("run {run} is deleted or damaged"))
-    }
-
-    /// Returns the runs of the experiment that `--new` has replaced.
-    pub(super) async fn superseded_runs(&self) -> anyhow::Result<BTreeSet<RunId>> {
-        let mut runs = self.client.own_runs_in(&self.comparison.experiment).await?.runs;
-        runs.retain(|run| run.run.is_from_digest());
-
-        let reading = self.query(move |core, _| {
-            let specs = runs.iter().filter_map(|run| core.spec_of(run.run));
-            specs.flat_map(|spec| spec.superseded.clone()).collect()
-        });
-        reading.await
     }
 
     /// Waits until a run has stopped and has its reports. Returns how far it has come.

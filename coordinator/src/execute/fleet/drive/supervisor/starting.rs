@@ -12,7 +12,7 @@ use crate::client::wait_for;
 use crate::console::messages::notice;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::fleet::model_check::{SampleMix, confirm};
-use crate::execute::fleet::plan::stages::DerivedStage;
+use crate::execute::fleet::plan::stages::{DerivedStage, StagePlanner};
 use crate::execute::fleet::submit::upload::upload_and_submit;
 use crate::execute::fleet::submit::{continue_run, continue_source, repeat_losses};
 use crate::plan::reasons;
@@ -51,7 +51,12 @@ impl Mandate<'_> {
     }
 
     /// Submits or continues a stage, unless that has been done for this command.
-    pub(super) fn draw(&self, wanted: &WantedStage, stage: &mut DerivedStage) -> anyhow::Result<()> {
+    pub(super) fn draw(
+        &self,
+        wanted: &WantedStage,
+        stage: &mut DerivedStage,
+        planner: &StagePlanner<'_>,
+    ) -> anyhow::Result<()> {
         let DerivedStage { spec, step, .. } = stage;
         if self.has_started(spec.run) {
             return Ok(());
@@ -65,6 +70,14 @@ impl Mandate<'_> {
 
         wait_for(async {
             let turn = self.paid_turn().await?;
+
+            // During the checks, another comparison may have submitted some of the same samples.
+            let settings = &self.comparison.runs[wanted.baseline].settings;
+            let mut current = planner.plan(wanted, settings).await?;
+            current.spec.checked_models = spec.checked_models.take();
+            *spec = current.spec;
+            *step = current.step;
+
             continue_source(&self.client, spec).await?;
             let output = upload_and_submit(
                 &self.client,
