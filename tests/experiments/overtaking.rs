@@ -250,3 +250,25 @@ fn runs_that_wait_for_a_paused_one_share_its_open_samples() {
     });
     assert_eq!(lab.calls_at_rest(), 3);
 }
+
+#[test]
+#[ignore = "slow tier"]
+fn repeated_command_names_the_run_that_stays_stopped() {
+    if !has_sandbox() {
+        return;
+    }
+
+    for (stop, state, remedy) in [("pause", "paused", "resume"), ("cancel", "cancelled", "retry")] {
+        let lab = Lab::start();
+        write(&lab.fleet.place, "paper.toml", "");
+        lab.stop_during_first_call("--config paper.toml", stop);
+
+        let repeated = lab.submit_direct("--config paper.toml");
+        assert_has(&repeated.stderr, &format!("stays {state}"));
+        assert_eq!(lab.calls_at_rest(), 1);
+
+        lab.follow(&repeated, &format!("`coordinator {remedy} "));
+        lab.fleet.wait_for_rest();
+        assert_eq!(lab.fleet.runs()[0]["state"], "complete");
+    }
+}

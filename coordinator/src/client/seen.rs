@@ -220,6 +220,11 @@ impl SeenRun {
         self.pause.is_some() && !self.state.is_over()
     }
 
+    /// Whether a user has paused or cancelled the run, so that repeating its command does not continue it.
+    pub fn is_stopped_by_user(&self) -> bool {
+        self.pause.is_some() || matches!(self.state, RunState::Cancelled { .. })
+    }
+
     /// Whether the run continues without a command, at the latest when its model answers again.
     pub fn goes_on(&self) -> bool {
         let is_under_way = matches!(

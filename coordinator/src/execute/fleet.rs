@@ -128,7 +128,7 @@ async fn hand_over_and_watch(mut submitter: Submitter<'_>, mut plan: FleetPlan) 
 async fn hand_over_and_leave(mut submitter: Submitter<'_>, mut plan: FleetPlan) -> anyhow::Result<ExitCode> {
     let handover = handover::submit(&mut submitter, &mut plan).await?;
     handover.explain();
-    print_experiment(submitter.request, &plan.runs)
+    print_experiment(&submitter, &plan.runs).await
 }
 
 /// Submits each run of an experiment when its turn comes, and follows it.
@@ -148,7 +148,7 @@ async fn submit_all_and_leave(mut submitter: Submitter<'_>, mut plan: FleetPlan)
     }
 
     submitter.note_joined_budget().await?;
-    print_experiment(submitter.request, &plan.runs)
+    print_experiment(&submitter, &plan.runs).await
 }
 
 /// Prints the plan of an experiment, and returns what its runs have paid so far.
@@ -241,12 +241,19 @@ async fn print_estimate(
     print(&describe_steps(runs))
 }
 
-fn print_experiment(request: &FleetRequest, runs: &[PlannedFleetRun]) -> anyhow::Result<ExitCode> {
-    for run in runs
-        .iter()
-        .filter(|run| matches!(run.step.action, Action::Finished))
-    {
-        note!("run {} is already complete, and makes no call", run.step.run.name);
+/// Prints the ids and directories of an experiment's runs, and names those that the command has not set to work.
+async fn print_experiment(submitter: &Submitter<'_>, runs: &[PlannedFleetRun]) -> anyhow::Result<ExitCode> {
+    let Submitter { client, request, .. } = submitter;
+    for run in runs {
+        let name = &run.step.run.name;
+        let stored = client.existing_run(run.setup.built.spec.run).await?;
+
+        if matches!(run.step.action, Action::Finished) {
+            note!("run {name} is already complete, and makes no call");
+        } else if stored.is_stopped_by_user() && !stored.pauses_comparison() {
+            notice!("run {name} stays {}", stored.as_str());
+            client.hint_next_step(&stored).await;
+        }
     }
 
     let outputs: Vec<&SubmitOutput> = runs.iter().flat_map(|run| &run.setup.submitted).collect();

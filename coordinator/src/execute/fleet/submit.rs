@@ -329,7 +329,7 @@ async fn retry(
     let Some(known) = client.run(run).await? else {
         return Ok(());
     };
-    if known.pause.is_some() || matches!(known.state, RunState::Complete | RunState::Cancelled { .. }) {
+    if known.is_stopped_by_user() || known.state == RunState::Complete {
         return Ok(());
     }
 

@@ -12,7 +12,7 @@ use crate::execute::experiment::bill::{ExperimentBill, RunBill};
 /// Returns how far a run has come.
 pub(crate) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow::Result<RunStatus> {
     let seen = client.existing_run(id).await?;
-    let is_stopped_by_user = seen.pause.is_some() || matches!(seen.state, RunState::Cancelled { .. });
+    let is_stopped_by_user = seen.is_stopped_by_user();
 
     let finished = seen.answer_count();
     let lacks_model = matches!(
