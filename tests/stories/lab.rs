@@ -1,4 +1,4 @@
-//! A user's fleet, which makes one call at a time. It checks the bill whenever it comes to rest.
+//! A user's fleet, which makes one call at a time. It checks the bill whenever all runs have stopped.
 
 use std::process::Child;
 use std::{fs, thread};
