@@ -579,6 +579,23 @@ impl SessionEvent {
         })
     }
 
+    /// Whether the event is an answer of the model.
+    pub fn is_answer(&self) -> bool {
+        matches!(self, Self::Said { .. })
+    }
+
+    /// Returns the model's answers among a session's events.
+    pub fn answers_in(events: &[Self]) -> impl Iterator<Item = &Self> {
+        events.iter().filter(|event| event.is_answer())
+    }
+
+    /// Counts the answered requests of a session. One that was repeated with a higher token limit counts once.
+    pub fn count_requests(events: &[Self]) -> usize {
+        Self::answers_in(events)
+            .filter(|answer| !answer.has_raised_limit())
+            .count()
+    }
+
     /// Whether the event can differ between workers because their hosts do, so that its worker is worth recording.
     pub fn depends_on_host(&self) -> bool {
         matches!(self, Self::FilesRead { .. } | Self::MethodEnded(_))

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use roundhouse_proto::link::{CoordMsg, WorkerMsg};
 use roundhouse_proto::method_files::FileRecords;
-use roundhouse_proto::{Digest, JobId, LeaseId, Role, RunId, SessionEvent, WorkerId};
+use roundhouse_proto::{Digest, JobId, LeaseId, Role, RunId, WorkerId};
 
 use crate::clock::EventTime;
 use crate::effects::Effects;
@@ -402,7 +402,7 @@ impl Coordinator {
                 seq,
                 event,
             } => {
-                let is_answer = matches!(event, SessionEvent::Said { .. });
+                let is_answer = event.is_answer();
                 self.session_advanced(now, link, job, lease, seq, event, effects);
 
                 if is_answer

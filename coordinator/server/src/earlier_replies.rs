@@ -29,7 +29,7 @@ impl ReplySources {
     pub fn add(&mut self, summary: RunSummary, blobs: BlobStore) {
         let mut samples = BTreeMap::new();
         for (index, problem) in summary.spec.problems.iter().enumerate() {
-            if answers(&summary.problems[index]).next().is_some() {
+            if summary.problems[index].events.iter().any(SessionEvent::is_answer) {
                 samples.insert((problem.source_id.clone(), problem.sample), index);
             }
         }
@@ -90,18 +90,11 @@ impl ReplySource {
         Some(EarlierSession {
             settings: &spec.session,
             sample: wanted.sample,
-            answers: answers(sample)
+            answers: SessionEvent::answers_in(&sample.events)
                 .zip(payers.map(|payer| payer.unwrap_or(spec.run)))
                 .collect(),
         })
     }
-}
-
-fn answers(sample: &ProblemSummary) -> impl Iterator<Item = &SessionEvent> {
-    sample
-        .events
-        .iter()
-        .filter(|event| matches!(event, SessionEvent::Said { .. }))
 }
 
 fn answerers(run: &RunSummary, index: usize) -> Answerers {

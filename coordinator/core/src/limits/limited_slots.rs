@@ -203,12 +203,9 @@ impl Coordinator {
             return true;
         }
 
-        let has_stored_answer = run.problem(session.problem).is_some_and(|(_, problem)| {
-            problem
-                .events
-                .iter()
-                .any(|event| matches!(event, SessionEvent::Said { .. }))
-        });
+        let has_stored_answer = run
+            .problem(session.problem)
+            .is_some_and(|(_, problem)| problem.events.iter().any(SessionEvent::is_answer));
         !has_stored_answer && !self.sessions_awaiting_answers(session.run).contains(session)
     }
 }

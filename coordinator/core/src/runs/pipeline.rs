@@ -293,7 +293,7 @@ impl Run {
         if let Some(tokens) = event.overlong_answer_tokens() {
             self.open_calls.note_overlong_answer(tokens);
         }
-        if matches!(event, SessionEvent::Said { .. }) {
+        if event.is_answer() {
             problem.callers.push(caller);
         } else if event.depends_on_host() {
             problem.senders.push(sender);

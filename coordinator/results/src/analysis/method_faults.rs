@@ -55,11 +55,7 @@ impl MethodFaults {
         }
 
         let Some(outcome) = &sample.generation else { return };
-        if !sample
-            .events
-            .iter()
-            .any(|event| matches!(event, SessionEvent::Said { .. }))
-        {
+        if !sample.events.iter().any(SessionEvent::is_answer) {
             self.samples_without_call += 1;
         }
         if outcome

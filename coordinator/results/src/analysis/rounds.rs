@@ -112,12 +112,10 @@ impl RoundEffect {
 /// Whether an external method finished a sample with several calls, but has no second round in any sample. A call that
 /// was only repeated with a higher token limit counts once.
 fn lacks_reported_rounds(run: &RunSummary) -> bool {
-    let is_call =
-        |event: &&SessionEvent| matches!(event, SessionEvent::Said { .. }) && !event.has_raised_limit();
     let mut finished = run.problems.iter().filter(|problem| problem.generation.is_some());
 
     run.spec.session.external.is_some()
-        && finished.any(|problem| problem.events.iter().filter(is_call).count() > 1)
+        && finished.any(|problem| SessionEvent::count_requests(&problem.events) > 1)
         && !run
             .problems
             .iter()

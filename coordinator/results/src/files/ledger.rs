@@ -348,10 +348,7 @@ mod tests {
         Arc::make_mut(&mut run.spec).source =
             serde_json::from_value(json!({"run": source, "name": "a"})).unwrap();
         let problem = &mut run.problems[0];
-        let answer = problem
-            .events
-            .iter()
-            .find(|event| matches!(event, SessionEvent::Said { .. }));
+        let answer = problem.events.iter().find(|event| event.is_answer());
         problem.events = vec![answer.unwrap().clone(); 3];
         let own = problem.callers[0].unwrap();
         let copy = |paid_by| AnswerOrigin {
@@ -394,7 +391,7 @@ mod tests {
         );
         let calls: u64 = lines.iter().map(|line| line["calls"].as_u64().unwrap()).sum();
         let responses = run.problems.iter().flat_map(|problem| &problem.events);
-        let responses = responses.filter(|event| matches!(event, SessionEvent::Said { .. }));
+        let responses = responses.filter(|event| event.is_answer());
         assert_eq!(calls, responses.count() as u64 + 2);
         let usd: f64 = lines.iter().filter_map(|line| line["usd"].as_f64()).sum();
         assert!((paid(&run).priced.unwrap().dollars() - usd).abs() < 1e-9);

@@ -43,8 +43,7 @@ pub(crate) fn has_second_round(events: &[SessionEvent]) -> bool {
         return rounds.len() > 2;
     };
 
-    let is_later_call =
-        |(round, event): (u32, &SessionEvent)| round > 0 && matches!(event, SessionEvent::Said { .. });
+    let is_later_call = |(round, event): (u32, &SessionEvent)| round > 0 && event.is_answer();
     let is_replaced = second.has_program() && second.program != first.program && first.passed != Some(true);
     is_replaced || SessionEvent::with_rounds(events).any(is_later_call)
 }

@@ -25,10 +25,7 @@ impl AnswerDays {
 
         let mut times = Vec::new();
         for problem in &run.problems {
-            let answers = problem
-                .events
-                .iter()
-                .filter(|event| matches!(event, SessionEvent::Said { .. }));
+            let answers = SessionEvent::answers_in(&problem.events);
             for (answer, caller) in answers.zip(&problem.callers) {
                 if matches!(
                     answer,

@@ -123,8 +123,11 @@ fn copy_events(source: &RunSpec, problem: &ProblemState, session: JobId, writes:
     let mut callers = problem.callers.iter().copied();
     let mut senders = problem.senders.iter().cloned();
     for (seq, event) in (1..).zip(&problem.events) {
-        let is_answer = matches!(event, SessionEvent::Said { .. });
-        let caller = if is_answer { callers.next().flatten() } else { None };
+        let caller = if event.is_answer() {
+            callers.next().flatten()
+        } else {
+            None
+        };
         let caller = caller.map(|caller| AnswerOrigin {
             is_copied: true,
             paid_by: Some(payer(caller, source)),

@@ -116,10 +116,7 @@ impl Run {
             ..SessionTotals::default()
         };
 
-        let answers = problem
-            .events
-            .iter()
-            .filter(|event| matches!(event, SessionEvent::Said { .. }));
+        let answers = SessionEvent::answers_in(&problem.events);
         for (answer, caller) in answers.zip(&problem.callers) {
             if let SessionEvent::Said {
                 speaker,

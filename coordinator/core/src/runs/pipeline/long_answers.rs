@@ -96,7 +96,5 @@ impl Run {
 
 /// Counts the answers that a session's method has received.
 fn answer_count(problem: &ProblemState) -> f64 {
-    let is_received =
-        |event: &&SessionEvent| matches!(event, SessionEvent::Said { .. }) && !event.has_raised_limit();
-    problem.events.iter().filter(is_received).count() as f64
+    SessionEvent::count_requests(&problem.events) as f64
 }

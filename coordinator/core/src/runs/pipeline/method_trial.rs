@@ -42,9 +42,7 @@ impl EndedSessions {
         }
 
         let events = &problem.events;
-        self.has_reply |= events
-            .iter()
-            .any(|event| matches!(event, SessionEvent::Said { .. }));
+        self.has_reply |= events.iter().any(SessionEvent::is_answer);
         self.has_shut_out |= MethodEnding::last_in(events).is_some_and(|ending| ending.is_shut_out);
     }
 }

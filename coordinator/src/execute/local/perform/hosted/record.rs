@@ -39,9 +39,7 @@ impl ResultRecord {
         }
 
         // The warnings depend on how the reply ended, but not on the texts of the call.
-        summary
-            .events
-            .retain(|event| matches!(event, SessionEvent::Said { .. }));
+        summary.events.retain(SessionEvent::is_answer);
         summary.events.shrink_to_fit();
         if let [
             SessionEvent::Said {
