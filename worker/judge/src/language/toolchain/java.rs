@@ -42,7 +42,6 @@ pub(crate) fn file_and_main_class(source: &str) -> [String; 2] {
     let words: Vec<&str> = tokens(&code, is_part_of_name).map(|(word, _)| word).collect();
     let classes = classes(&words);
     let by_name: HashMap<&str, &JavaClass<'_>> = classes.iter().map(|class| (&*class.name, class)).collect();
-    let public = classes.iter().find(|class| class.depth == 1 && class.is_public);
 
     // Iterate in reverse, so that the first candidate wins a tie.
     let ranked = classes.iter().rev().filter_map(|class| {
@@ -58,7 +57,7 @@ pub(crate) fn file_and_main_class(source: &str) -> [String; 2] {
     });
     let main = ranked.max_by_key(|(rank, _)| *rank).map(|(_, class)| class);
 
-    names(&words, public, main)
+    names(&words, &classes, main)
 }
 
 /// Like `file_and_main_class`, but for a source file that holds both a program and its test. The last `main` method
@@ -68,12 +67,12 @@ pub(super) fn file_and_test_class(source: &str) -> [String; 2] {
     let words: Vec<&str> = tokens(&code, is_part_of_name).map(|(word, _)| word).collect();
     let classes = classes(&words);
 
-    let public = classes.iter().find(|class| class.depth == 1 && class.is_public);
     let test_class = classes.iter().max_by_key(|class| class.main_at);
-    names(&words, public, test_class)
+    names(&words, &classes, test_class)
 }
 
-fn names(words: &[&str], public: Option<&JavaClass<'_>>, main: Option<&JavaClass<'_>>) -> [String; 2] {
+fn names(words: &[&str], classes: &[JavaClass<'_>], main: Option<&JavaClass<'_>>) -> [String; 2] {
+    let public = classes.iter().find(|class| class.depth == 1 && class.is_public);
     let main = main.or(public).map_or(DEFAULT_CLASS, |class| &class.name);
     let package = match words.split_first() {
         Some((&"package", rest)) => rest.iter().take_while(|word| **word != ";").copied().collect(),
