@@ -19,7 +19,7 @@ pub use crate::leases::history::{
 };
 use crate::limits::pricing::RunBudget;
 use crate::owner::Owner;
-use crate::run::CallLimits;
+use crate::run::{CallLimits, RunSpec};
 
 /// A pause that a user requested.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -357,6 +357,18 @@ pub struct AnswerOrigin {
     /// The hash of the server's address or command, if the worker has announced one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<u64>,
+}
+
+impl AnswerOrigin {
+    /// Attributes a copy in the run `spec` to that run's source, if no payer is stored. Older releases stored none, but
+    /// had only one source.
+    #[must_use]
+    pub fn with_payer(mut self, spec: &RunSpec) -> Self {
+        if self.is_copied && self.paid_by.is_none() {
+            self.paid_by = spec.source.as_ref().map(|source| source.run);
+        }
+        self
+    }
 }
 
 /// The stored record of a session event, numbered within its job.

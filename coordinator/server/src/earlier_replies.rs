@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::runs::sources::Answerers;
-use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
+use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::{ProblemSpec, SessionEvent};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_worker::external::{EarlierReplies, EarlierSession};

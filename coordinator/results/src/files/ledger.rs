@@ -79,7 +79,7 @@ fn answers<'a>(
                 .next()
                 .copied()
                 .flatten()
-                .map(|caller| with_payer(spec, caller));
+                .map(|caller| caller.with_payer(spec));
             let usd = if *reused {
                 Some(Money::default())
             } else {
@@ -110,14 +110,6 @@ fn answers<'a>(
         | SessionEvent::RoundEnd { .. }
         | SessionEvent::Finished(_) => None,
     })
-}
-
-/// Attributes a copy to the run's source, if an older release has stored no payer.
-fn with_payer(spec: &RunSpec, mut caller: AnswerOrigin) -> AnswerOrigin {
-    if caller.is_copied && caller.paid_by.is_none() {
-        caller.paid_by = spec.source.as_ref().map(|source| source.run);
-    }
-    caller
 }
 
 /// Returns the part of a sample that other runs have paid for, if there is one.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use roundhouse_proto::{JobId, JobKind, RunId, SessionEvent};
+use roundhouse_proto::{JobId, JobKind};
 
 use super::{IdleReason, ProblemState, Run, RunClock};
 use crate::clock::EventTime;
@@ -130,7 +130,7 @@ fn copy_events(source: &RunSpec, problem: &ProblemState, session: JobId, writes:
         };
         let caller = caller.map(|caller| AnswerOrigin {
             is_copied: true,
-            paid_by: Some(payer(caller, source)),
+            paid_by: caller.with_payer(source).paid_by.or(Some(source.run)),
             ..caller
         });
 
@@ -148,14 +148,5 @@ fn copy_events(source: &RunSpec, problem: &ProblemState, session: JobId, writes:
             sender,
             event: event.clone(),
         }));
-    }
-}
-
-/// Returns the run that made a call of `source`. Older releases did not record that for a copy, but had only one source.
-fn payer(caller: AnswerOrigin, source: &RunSpec) -> RunId {
-    match (caller.paid_by, &source.source) {
-        (Some(run), _) => run,
-        (None, Some(earlier)) if caller.is_copied => earlier.run,
-        (None, _) => source.run,
     }
 }
