@@ -1,6 +1,8 @@
 //! Tests that the budget and the status count a long answer before it is complete, on one machine and on a fleet.
 
+use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use roundhouse_tests::fleet::Fleet;
@@ -35,6 +37,22 @@ fn endless_stream() -> ScriptedResponse {
 
 fn serve(response: ScriptedResponse) -> ModelServer {
     let server = ModelServer::in_sequence([response]);
+    server.set_models(&["m"]);
+    server
+}
+
+/// Solves every sum at once, except that the first call about problem 2 gets `first_answer`.
+fn serve_sums_after(first_answer: ScriptedResponse) -> ModelServer {
+    let is_first = AtomicBool::new(true);
+    let server = ModelServer::start(move |request| {
+        let addend = (1..=12).find(|number| request.prompt().contains(&format!("Problem {number}.")));
+        if addend == Some(2) && is_first.swap(false, Ordering::SeqCst) {
+            return first_answer.clone();
+        }
+
+        let addend = addend.unwrap_or_default();
+        ScriptedResponse::text(format!("```python\nprint(int(input()) + {addend})\n```"))
+    });
     server.set_models(&["m"]);
     server
 }
@@ -167,4 +185,54 @@ fn answer_that_cancel_has_dropped_counts_as_redrawn() {
 
     let summary = &json(&run_dir(&fleet).join("summary.json"))["summary"];
     assert_eq!([&summary["passed"], &summary["samples_redrawn"]], [1, 1]);
+}
+
+/// Returns how many samples have passed in the run with `total` samples below `output_dir`, and how many were drawn again.
+fn passed_and_redrawn(output_dir: &Path, total: u64) -> [Value; 2] {
+    let summary = fs::read_dir(output_dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path().join("summary.json"))
+        .filter(|file| file.exists())
+        .map(|file| json(&file)["summary"].take())
+        .find(|summary| summary["total"] == total && summary["status"] == "complete")
+        .expect("such a run is complete");
+    [summary["passed"].clone(), summary["samples_redrawn"].clone()]
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn dropped_answer_counts_as_redrawn_in_every_run_that_takes_its_sample() {
+    let server = serve_sums_after(endless_stream());
+    let (mut fleet, submit) = start_fleet(&server);
+    fleet.join(&["--role", "eval", "--slots", "2"], &[]);
+    let submit = |flags: &str| fleet.client(&words(&format!("{submit} --name paper {flags}")));
+
+    assert_code(&submit("--limit 3"), 0);
+    wait_until("one answer arrives, and the others are stored", || {
+        let run = &fleet.runs()[0];
+        run["tokens_in_progress"].as_u64() > Some(0) && run["generated_n"] == 2
+    });
+    assert_code(&fleet.client(&["cancel", "paper"]), 0);
+
+    // The first command draws the dropped answer again. The others, including the cancelled one, only copy it.
+    let output_dir = fleet.place.path().join("baseline_outputs/paper");
+    for limit in [4, 3, 5] {
+        assert_code(&submit(&format!("--limit {limit} --wait")), 0);
+        assert_eq!(passed_and_redrawn(&output_dir, limit), [limit, 1]);
+    }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn larger_local_run_counts_a_broken_answer_as_redrawn() {
+    let server = serve_sums_after(dropped_stream());
+    let place = TestDir::new();
+    let run = run_command(&place, &server).replace(&format!("--workers {SLOTS}"), "--sequential");
+    let run = |flags: &str| place.coordinator(&words(&format!("{run} --name paper {flags}")));
+
+    assert_code(&run("--limit 2 --budget-tokens 30000"), 3);
+    assert_code(&run("--limit 3 --budget-tokens 900000"), 0);
+
+    let output_dir = place.path().join("baseline_outputs/paper");
+    assert_eq!(passed_and_redrawn(&output_dir, 3), [3, 1]);
 }

@@ -44,6 +44,9 @@ pub struct PartialAnswers {
     /// The part of `broken` that was arriving when the last lease ended. Its worker may still deliver those answers.
     #[serde(skip_serializing_if = "is_default")]
     pub interrupted: LostCalls,
+    /// Whether an answer for the same sample broke off in one of the run's sources, whose budget counts it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub broke_in_source: bool,
 }
 
 impl PartialAnswers {

@@ -285,17 +285,25 @@ impl Coordinator {
             && let Some(sources) = self.sources_of(run)
         {
             let copies = run.copies_of(&sources, &selection.sessions, part);
-            self.store_copies(now, id, copies, effects);
+            let broken_samples = selection.broken_samples.clone();
+            self.store_copies(now, id, copies, &broken_samples, effects);
         }
     }
 
     /// Gives a run one part of its sources' sessions. After the last part, the run's jobs are queued.
-    fn store_copies(&mut self, now: EventTime, id: RunId, copies: Vec<StoreWrite>, effects: &mut Effects) {
+    fn store_copies(
+        &mut self,
+        now: EventTime,
+        id: RunId,
+        copies: Vec<StoreWrite>,
+        broken_samples: &[usize],
+        effects: &mut Effects,
+    ) {
         let Some(run) = self.runs.get_mut(&id) else { return };
 
-        let evaluations = run.take_sessions(&copies, now);
+        let jobs = run.take_sessions(&copies, broken_samples, now);
         effects.writes.extend(copies);
-        for record in evaluations {
+        for record in jobs {
             effects.write(StoreWrite::Job(record));
         }
 

@@ -10,8 +10,10 @@ use roundhouse_core::{Coordinator, Effects, Event, Owner, OwnerKind};
 use roundhouse_proto::link::WorkerMsg;
 use roundhouse_proto::{Digest, JobId, ReportedModel, RunId, SessionEvent, Usage, Work};
 
+use crate::broken_answers::grown_to;
 use crate::disk::FakeDisk;
 use crate::expected::*;
+use crate::reservations::wants;
 use crate::spec::*;
 
 const TOKENS: Usage = Usage {
@@ -139,6 +141,26 @@ fn cancelled_source_hands_over_open_sessions() {
         (grant.job, &work.resume[..]),
         (of_copy(generate(2)), &[answer(2, 0, Some(TOKENS), 0)][..])
     );
+}
+
+#[test]
+fn copy_remembers_the_answers_that_broke_off_in_its_source() {
+    let mut bench = TestBench::asking(&paid(2, |_| {}), 4);
+    bench.sessions(2, lease(2), 1, &[answer(2, 0, Some(TOKENS), 0)]);
+    bench.finish(2, lease(2), 2);
+    bench.on(wants(1, 1));
+    bench.on(grown_to(20_000));
+    bench.on(cancel_run("too slow"));
+    bench.on(submitted(&judging_again(|_| {})));
+
+    for core in [&restarted(&bench), &bench.coordinator] {
+        let samples = core.summary(copy()).expect("the run exists").problems;
+        let breaks: Vec<bool> = samples.iter().map(|sample| sample.has_break).collect();
+        assert_eq!(breaks, [true, false]);
+
+        let spent = |run| core.spent(run).expect("the run exists").tokens;
+        assert_eq!([spent(run()), spent(copy())], [20_007, 0]);
+    }
 }
 
 #[test]

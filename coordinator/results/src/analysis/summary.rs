@@ -457,7 +457,7 @@ fn count_redrawn_passes(run: &RunSummary) -> usize {
 /// A worker remarks on the answers that it has drawn again. Only the coordinator knows of those that `cancel` or a crash has
 /// dropped.
 fn has_redrawn_answer(run: &RunSummary, problem: &ProblemSummary) -> bool {
-    let has_outlived_break = problem.broken.calls > 0 && problem.generation.is_some();
+    let has_outlived_break = problem.has_break && problem.generation.is_some();
     has_outlived_break || has_remark(run, problem, RemarkForm::REDRAWN)
 }
 

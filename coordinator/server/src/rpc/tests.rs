@@ -188,6 +188,7 @@ fn fullest_history() -> LeaseHistory {
             broken: estimate,
             arriving: estimate,
             interrupted: estimate,
+            broke_in_source: true,
         },
         lost: LostCalls {
             calls: u32::MAX,

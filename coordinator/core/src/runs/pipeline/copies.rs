@@ -58,8 +58,16 @@ impl Run {
         writes
     }
 
-    /// Applies the result of [`Self::copies_of`]. Returns the evaluations that follow, for the caller to store.
-    pub(crate) fn take_sessions(&mut self, copies: &[StoreWrite], now: EventTime) -> Vec<JobRecord> {
+    /// Applies the result of [`Self::copies_of`]. Returns the jobs that follow or change, for the caller to store.
+    ///
+    /// After the last part, this marks the `broken_samples`, including those that the run has begun by itself. Asking
+    /// again for a broken answer can raise a score, whichever run does it.
+    pub(crate) fn take_sessions(
+        &mut self,
+        copies: &[StoreWrite],
+        broken_samples: &[usize],
+        now: EventTime,
+    ) -> Vec<JobRecord> {
         // The time spent waiting is part of the sources' time, which the records bring along.
         let has_only_waited = self.record.first_grant_ms.is_none();
         let active_ms = if has_only_waited { 0 } else { self.clock_ms(now) };
@@ -85,13 +93,20 @@ impl Run {
             }
         }
 
-        let mut evaluations = Vec::new();
+        let mut jobs = Vec::new();
         for position in positions {
-            evaluations.extend(self.add_evaluations(position));
+            jobs.extend(self.add_evaluations(position));
         }
         self.count_open();
 
-        evaluations
+        if !self.record.awaits_source {
+            for sample in broken_samples {
+                let session = &mut self.problems[*sample].generate;
+                session.history_mut().partial.broke_in_source = true;
+                jobs.push(session.record());
+            }
+        }
+        jobs
     }
 }
 

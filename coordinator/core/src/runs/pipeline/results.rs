@@ -418,6 +418,7 @@ impl Run {
             calls_unaccounted: problem.generate.calls_unaccounted,
             lost: problem.generate.history().lost,
             broken: problem.generate.history().partial.broken,
+            has_break: problem.has_break(),
             test_runs: problem.test_runs(),
             rounds: self.round_summaries(spec, problem),
             examples: problem.examples(),

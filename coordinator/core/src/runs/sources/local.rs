@@ -137,7 +137,7 @@ impl LocalCopy {
 
         if let Some(run) = core.runs.get(&id) {
             let copies = run.copies_of(&runs_of(&self.sources), &self.selection.sessions, all);
-            core.store_copies(now, id, copies, &mut effects);
+            core.store_copies(now, id, copies, &self.selection.broken_samples, &mut effects);
         }
         effects.writes
     }

@@ -36,6 +36,8 @@ pub(crate) struct Selection {
     pub(super) finished_count: usize,
     /// Says how many samples are asked although a source has them, and why.
     pub(super) asked_again: Option<String>,
+    /// The indices of the samples for which an answer broke off in any source, whether or not its session is taken.
+    pub(super) broken_samples: Vec<usize>,
 }
 
 impl SourceSession {
@@ -86,7 +88,14 @@ impl Matches {
         let mut first_change = None;
         let mut rejected_count: usize = 0;
 
-        for sessions in &self.by_sample {
+        for (sample, sessions) in self.by_sample.iter().enumerate() {
+            if sessions
+                .iter()
+                .any(|session| session.find_in(sources).has_break())
+            {
+                selection.broken_samples.push(sample);
+            }
+
             let mut fitting = Vec::new();
             let mut change = None;
             for session in sessions
