@@ -14,7 +14,6 @@ mod fitting;
 mod hosts;
 mod journey;
 mod kernels;
-mod mixed_releases;
 mod python_package;
 mod real_data;
 mod real_model;

@@ -1,8 +1,6 @@
 //! Runs the pytest tests of the Python package in `deploy/python`. Those tests never skip: each group has a test here,
 //! which checks its prerequisites.
 
-mod releases;
-
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::Command;
@@ -19,7 +17,7 @@ fn judge_and_rewards_pass_pytest() {
             &[
                 "test_judge.py",
                 "test_rewards.py",
-                "test_older_programs.py",
+                "test_reward_inputs.py",
                 "test_batches.py",
             ],
             &[],

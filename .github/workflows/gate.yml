@@ -17,8 +17,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The tests of earlier releases come from the history.
-          fetch-depth: 0
           persist-credentials: false
       - name: Install the toolchain of rust-toolchain.toml
         run: rustup toolchain install

@@ -35,8 +35,6 @@ impl Need {
     pub const POSTGRES: Self = Self("postgres");
     /// Real problems and published verdicts.
     pub const SHARED_DATA: Self = Self("shared-data");
-    /// Git, and a clone with the commits of earlier releases.
-    pub const HISTORY: Self = Self("history");
     /// `shellcheck` and `cargo deny`, which only the gate uses.
     const LINTERS: Self = Self("linters");
     /// A kernel that allows namespaces and system-call filters.
@@ -51,7 +49,7 @@ impl Need {
     /// An explicit opt-in for a test that is too slow or too expensive to run every time.
     pub const OPT_IN: Self = Self("opt-in");
 
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 14] = [
         Self::COMPILERS,
         Self::BROWSER,
         Self::SYSTEM_TOOLS,
@@ -60,7 +58,6 @@ impl Need {
         Self::VERIFIERS,
         Self::POSTGRES,
         Self::SHARED_DATA,
-        Self::HISTORY,
         Self::LINTERS,
         Self::SANDBOX,
         Self::ROOT,

@@ -21,10 +21,10 @@ from ._http import WAKE_INTERVAL_S, Check, Endpoint, is_transient
 UPLOAD_BYTES_MIN = 32 << 10
 # The number of uploads that are remembered for each service.
 UPLOADS_MAX = 1024
-# The statuses of an older service, or of a proxy that does not forward `/rows`.
+# The statuses of a proxy that does not forward `/rows`.
 UNSUPPORTED = (403, 404, 405)
-# The statuses of a service that no longer has a row, and of an older one at the same address.
-ROW_UNKNOWN = (410, 422)
+# The status of a service that no longer has a row.
+ROW_UNKNOWN = 410
 
 
 class SharedRow:
@@ -79,7 +79,7 @@ class RowRequest:
             if not reference:
                 break
             status, content = endpoint.request("POST", "/judge", _merge(reference, self.answer), check)
-            if status not in ROW_UNKNOWN:
+            if status != ROW_UNKNOWN:
                 return status, content
             if endpoint.uploads.get(self.digest) is upload:
                 endpoint.uploads.pop(self.digest, None)

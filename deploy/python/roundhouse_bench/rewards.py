@@ -58,10 +58,6 @@ class CodeReward:
         options: The options of `Judge.judge`, such as `time_limit="2s"`.
     """
 
-    # Older pickles lack these.
-    _open_reasoning: bool | None = None
-    _skip_without_tests = False
-
     def __init__(
         self,
         judge: Judge | None = None,
@@ -83,7 +79,7 @@ class CodeReward:
     @cached_property
     def counts(self) -> Counter[str]:
         """The number of `answers` so far, and how many of them had each verdict and cause of failure."""
-        # This is not set in `__init__`, because older pickles lack it.
+        # This is not set in `__init__`, because a subclass may use the name for something else.
         return Counter()
 
     def __call__(

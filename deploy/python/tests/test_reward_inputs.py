@@ -1,8 +1,7 @@
-"""Uses of the rewards that worked with release 165e0f1 or 4328ba8, and that their own tests do not cover."""
+"""Which columns and tests a reward takes from a row, and how a subclass changes that."""
 
 import ast
 import json
-import pickle
 import subprocess
 from unittest.mock import patch
 
@@ -142,21 +141,6 @@ def test_large_columns_are_not_sent(judge, monkeypatch, row):
 def test_tests_with_bytes_are_not_dropped(judge):
     with pytest.raises(InvalidRequestError, match="private_tests"):
         call(CodeReward(judge), [SQUARE], {**TWICE, "private_tests": {"input": [b"3"], "output": [b"6"]}})
-
-
-def test_older_pickle_works():
-    # Release 165e0f1 wrote this for `CodeReward(Judge(python="python3", flags=FLAGS, slots=1), partial=True)`.
-    reward = pickle.loads(
-        b"ccopy_reg\n_reconstructor\np0\n(croundhouse_bench.rewards\nCodeReward\np1\nc__builtin__\nobject"
-        b"\np2\nNtp3\nRp4\n(dp5\nV__name__\np6\nVcode_reward\np7\nsV_judge\np8\ng0\n(croundhouse_bench._judge\n"
-        b"Judge\np9\ng2\nNtp10\nRp11\n(g0\n(croundhouse_bench._service\nServiceSettings\np12\ng2\nNtp13\nRp14"
-        b"\n(dp15\nVurl\np16\nNsVcredential\np17\nNsVflags\np18\n(V--python=python3\np19\nV--slots=1\np20\nV--"
-        b"languages=python3\np21\ntp22\nsVconcurrency\np23\nI2\nsbI3600\ntp24\nbsV_column\np25\nNsV_options\n"
-        b"p26\n(dp27\nsV_partial\np28\nI01\nsV_allow_joined\np29\nI00\nsV_error_reward\np30\nNsb."
-    )
-    assert call(reward, FUNCTIONS, {"tests": ASSERTIONS}) == [1, 0.5]
-    assert reward.counts["answers"] == 2
-    reward._judge.close()
 
 
 @pytest.mark.parametrize("tier", ["public", "private"])
