@@ -6,6 +6,7 @@ mod hints;
 mod layers;
 mod manual;
 mod operations;
+mod protocol;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -28,8 +28,8 @@ pub mod upload;
 pub(crate) use self::tests::fake;
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -37,13 +37,14 @@ use roundhouse_core::record::CancelCause;
 use roundhouse_core::runs::error_cause::RetryScope;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
+use roundhouse_proto::protocol::{self, CallerKind, PeerRelease};
 use roundhouse_proto::wire::{WireError, v1};
 use roundhouse_runtime::CoordinatorAccess;
 pub use roundhouse_runtime::access::AccessOptions;
 use roundhouse_runtime::access::{AccessError, AuthenticatedChannel, refusal};
 use roundhouse_runtime::backoff::Backoff;
 use roundhouse_runtime::rpc::blobs_client::BlobsClient;
-pub use roundhouse_runtime::rpc::control_client::ControlClient;
+pub use roundhouse_runtime::rpc::control_plane_client::ControlPlaneClient;
 use tonic::{Code, Response, Status};
 
 use crate::console::messages::warning;
@@ -84,11 +85,6 @@ pub enum ClientError {
         /// The coordinator's message, sanitised.
         message: String,
     },
-    /// The coordinator's release does not support the request.
-    Unknown {
-        /// The coordinator's address.
-        address: String,
-    },
     /// The coordinator rejected the request.
     Refused {
         /// The status code.
@@ -109,10 +105,6 @@ impl Diagnose for ClientError {
                      one with `--coordinator ADDRESS` or `ROUNDHOUSE_COORDINATOR`",
                 )
             }
-            Self::Unknown { address } => Diagnostic::new(format!(
-                "the coordinator at {address} does not support this request"
-            ))
-            .hint("use the same release for client and coordinator"),
             Self::NotNow { message } | Self::Refused { message, .. } => Diagnostic::new(message),
             Self::Answer(_) => Diagnostic::new("read the coordinator's answer"),
         }
@@ -128,7 +120,6 @@ pub struct CoordinatorConnection {
     blobs: AuthenticatedChannel,
     /// Whether the coordinator has ever responded to this client.
     reached: AtomicBool,
-    abilities: OnceLock<owner::CoordinatorAbilities>,
 }
 
 impl CoordinatorConnection {
@@ -152,7 +143,6 @@ impl CoordinatorConnection {
             blobs: access.channel(),
             access,
             reached: AtomicBool::new(false),
-            abilities: OnceLock::new(),
         }
     }
 
@@ -165,7 +155,6 @@ impl CoordinatorConnection {
             control: channel.clone(),
             blobs: channel,
             reached: AtomicBool::new(true),
-            abilities: OnceLock::new(),
         }
     }
 
@@ -196,9 +185,9 @@ impl CoordinatorConnection {
         &self.access
     }
 
-    /// Returns a `Control` service client for one request.
-    pub fn control(&self) -> ControlClient<AuthenticatedChannel> {
-        ControlClient::new(self.control.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
+    /// Returns a `ControlPlane` service client for one request.
+    pub fn control(&self) -> ControlPlaneClient<AuthenticatedChannel> {
+        ControlPlaneClient::new(self.control.clone()).max_decoding_message_size(ANSWER_BYTES_MAX)
     }
 
     /// Returns a `Blobs` service client for one request.
@@ -206,13 +195,16 @@ impl CoordinatorConnection {
         BlobsClient::new(self.blobs.clone())
     }
 
-    /// Calls a method of the `Control` service, retrying as [`Self::request`] does.
+    /// Calls a method of the `ControlPlane` service, retrying as [`Self::request`] does.
     ///
     /// # Errors
     /// Same as [`Self::request`].
     pub async fn call<Request: Clone, Reply>(
         &self,
-        method: impl AsyncFn(&mut ControlClient<AuthenticatedChannel>, Request) -> Result<Response<Reply>, Status>,
+        method: impl AsyncFn(
+            &mut ControlPlaneClient<AuthenticatedChannel>,
+            Request,
+        ) -> Result<Response<Reply>, Status>,
         request: Request,
     ) -> Result<Reply, ClientError> {
         self.request(|| async { method(&mut self.control(), request.clone()).await })
@@ -334,7 +326,12 @@ impl CoordinatorConnection {
             Code::Unavailable | Code::ResourceExhausted | Code::Aborted => {
                 ClientError::NotNow { message: message() }
             }
-            Code::Unimplemented => ClientError::Unknown { address },
+            // Every later coordinator would have checked the protocol before it looked for the method.
+            code @ Code::Unimplemented => ClientError::Refused {
+                code,
+                message: protocol::refusal(&PeerRelease::Unnamed, &PeerRelease::own(), CallerKind::Client)
+                    .into(),
+            },
             code => ClientError::Refused {
                 code,
                 message: message(),
@@ -348,7 +345,7 @@ impl CoordinatorConnection {
     /// Same as [`Self::request`].
     pub async fn run(&self, run: RunId) -> Result<Option<SeenRun>, ClientError> {
         let request = v1::GetRunRequest { run: run.into() };
-        match self.call(ControlClient::get_run, request).await {
+        match self.call(ControlPlaneClient::get_run, request).await {
             Ok(status) => Ok(Some(status.try_into()?)),
             Err(ClientError::Refused {
                 code: Code::NotFound, ..
@@ -369,7 +366,7 @@ impl CoordinatorConnection {
             reason: reason.to_owned(),
             is_for_edit: Some(cause.to_wire()),
         };
-        Ok(self.call(ControlClient::cancel, request).await?.try_into()?)
+        Ok(self.call(ControlPlaneClient::cancel, request).await?.try_into()?)
     }
 
     /// Reopens the samples of `run` that were cancelled or have an error within `scope`, and returns their number.
@@ -378,7 +375,7 @@ impl CoordinatorConnection {
             run: run.into(),
             keeps_crashes: scope == RetryScope::Losses,
         };
-        Ok(self.call(ControlClient::retry, request).await?.problems_n)
+        Ok(self.call(ControlPlaneClient::retry, request).await?.problems_n)
     }
 
     /// Lists the workers, sorted by name.
@@ -396,7 +393,7 @@ impl CoordinatorConnection {
     /// Same as [`Self::request`].
     pub async fn workers_and_checks(&self) -> Result<(Vec<SeenWorker>, u64), ClientError> {
         let reply = self
-            .call(ControlClient::list_workers, v1::ListWorkersRequest {})
+            .call(ControlPlaneClient::list_workers, v1::ListWorkersRequest {})
             .await?;
         let check_count = reply.checks_waiting_n;
         Ok((seen::workers(reply)?, check_count))
@@ -447,7 +444,7 @@ impl ClientError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::OutOfReach { .. } | Self::NotNow { .. } => true,
-            Self::Refused { .. } | Self::Unknown { .. } | Self::Answer(_) => false,
+            Self::Refused { .. } | Self::Answer(_) => false,
         }
     }
 }
@@ -497,6 +494,11 @@ mod tests {
 
     pub(crate) mod fake;
 
+    use roundhouse_runtime::CoordinatorAddress;
+    use tokio::net::UnixListener;
+    use tokio_stream::wrappers::UnixListenerStream;
+    use tonic::service::Routes;
+
     use super::*;
 
     /// Returns a client for a socket that does not exist.
@@ -525,6 +527,29 @@ mod tests {
         let pending_request = client.control().list_workers(v1::ListWorkersRequest {}).await;
         let error = client.error(&pending_request.unwrap_err());
         assert!(matches!(error, ClientError::OutOfReach { .. }), "{error}");
+    }
+
+    #[tokio::test]
+    async fn coordinator_without_the_service_is_refused_as_older() {
+        let dir = tempfile::tempdir().unwrap();
+        let socket = dir.path().join("s");
+        let connections = UnixListenerStream::new(UnixListener::bind(&socket).unwrap());
+        let older = tonic::transport::Server::builder().add_routes(Routes::default());
+        tokio::spawn(older.serve_with_incoming(connections));
+        let access = CoordinatorAccess::to(CoordinatorAddress::Unix(socket));
+
+        let error = CoordinatorConnection::from_access(access)
+            .workers()
+            .await
+            .unwrap_err();
+
+        let expected = format!(
+            "all programs of a cluster need the same release, but the coordinator has release 0.9 or older, and this \
+             client has {}\nhint: {}",
+            PeerRelease::own(),
+            protocol::COORDINATOR_UPGRADE
+        );
+        assert_eq!((error.to_string(), error.is_transient()), (expected, false));
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub struct ModelQuestion {
     pub max_tokens: u32,
     /// Whether the model is a base model.
     pub is_completion: bool,
-    /// Whether the question is if the model reasons, and not which one it is. An older worker ignores this.
+    /// Whether the question is if the model reasons, and not which one it is.
     pub is_about_reasoning: bool,
 }
 
@@ -68,7 +68,7 @@ pub struct CheckAnswer {
 pub struct WorkerAnswer {
     /// The worker's name.
     pub worker: String,
-    /// `None` until the worker has answered. An older worker never does.
+    /// `None` until the worker has answered.
     pub answer: Option<CheckAnswer>,
 }
 

@@ -49,13 +49,12 @@ pub enum Comparator {
         program: Digest,
     },
     /// A C++ checker decides the verdict from the input, the output and the expected output, and uses testlib's exit
-    /// statuses. Older workers do not support this comparator.
+    /// statuses.
     Testlib {
         /// Digest of the checker's source.
         program: Digest,
     },
-    /// A Python interactor communicates with the judged program and decides the verdict, as a checker would. Older
-    /// workers do not support this comparator.
+    /// A Python interactor communicates with the judged program and decides the verdict, as a checker would.
     Interactor {
         /// Digest of the interactor's source.
         program: Digest,
@@ -66,14 +65,14 @@ pub enum Comparator {
         program: Digest,
     },
     /// An interactor communicates with the judged program, and then a checker reads the file that the interactor wrote.
-    /// Older workers do not support this comparator.
+    ///
     CheckedInteractor {
         /// Digest of the combined interactor and checker sources. [`crate::checker::parts`] splits them.
         program: Digest,
         /// Whether either program is written in C++.
         has_cpp: bool,
     },
-    /// The rules of a contest package decide the verdicts and the points. Older workers do not support this comparator.
+    /// The rules of a contest package decide the verdicts and the points.
     Package {
         /// Digest of the encoded [`crate::package::PackageRules`].
         rules: Digest,

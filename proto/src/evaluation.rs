@@ -251,7 +251,7 @@ pub struct EvaluationReport {
     pub cases: Vec<CaseResult>,
     /// The isolation level of the sandbox that the program ran in.
     pub isolation: Isolation,
-    /// The sandbox layers that the host did not provide, such as `control_group`. Older workers list none.
+    /// The sandbox layers that the host did not provide, such as `control_group`. Reports of early releases list none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_layers: Vec<String>,
     /// What a correct program cannot use in this sandbox, as noun phrases.

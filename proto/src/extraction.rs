@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, VariantArray};
 
 use crate::Language;
-use crate::WorkerFeature;
 use crate::names::expected_names;
 
 /// The rules for turning answers into programs. They apply to every problem in a run.
@@ -26,8 +25,6 @@ pub struct AssemblyRules<'a> {
 
 /// The version of the code that finds the program in a reply and fits it to its tests. A run, a recording or an
 /// experiment keeps the version that it began with.
-///
-/// Unlike a new [`crate::ProgramRules`] value, a new version is accepted by older workers, which use their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ExtractionVersion(pub u32);
@@ -48,19 +45,9 @@ impl ExtractionVersion {
     pub const SIXTH: Self = Self(6);
     /// The version of new experiments, and of new runs outside an experiment.
     pub const CURRENT: Self = Self(7);
-    /// The note on a sample whose worker lacked the run's version. Reports count it, so its wording is fixed.
+    /// The note that releases up to 0.9 stored for a sample whose worker lacked the run's version. Reports count it.
     pub const OLDER_NOTE: &str =
         "the worker is of an older release, and has extracted the program by its own rules";
-
-    /// Returns the latest version of a worker with these features, or `None` if it names none.
-    pub fn of_worker(features: &[WorkerFeature]) -> Option<Self> {
-        Some(match features.iter().max()? {
-            newest if *newest >= WorkerFeature::ProblemParts => Self::CURRENT,
-            newest if *newest >= WorkerFeature::Checks => Self::SIXTH,
-            newest if *newest >= WorkerFeature::Packages => Self::FIFTH,
-            _ => Self::FOURTH,
-        })
-    }
 }
 
 impl Default for ExtractionVersion {

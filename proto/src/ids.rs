@@ -60,6 +60,11 @@ uuid_id! {
     CoordinatorId
 }
 
+impl CoordinatorId {
+    /// What the core puts into a message, since only the server knows the id.
+    pub const PLACEHOLDER: Self = Self(Uuid::nil());
+}
+
 /// Identifies a worker process. The id changes on every restart, and differs between workers that use copies of the
 /// same data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +107,7 @@ pub enum JobKind {
 }
 
 impl JobKind {
-    /// The round number of the job that runs the examples. Older workers can run this job, unlike one of a new kind.
+    /// The round number of the job that runs the examples.
     const EXAMPLES_ROUND: u32 = u32::MAX;
 
     /// Returns the job that runs a final program on the examples that do not count for its score.

@@ -13,7 +13,6 @@ use crate::check::{CheckAnswer, CheckQuestion};
 use crate::digest::{Digest, Payload};
 use crate::evaluation::{Audit, Isolation};
 use crate::external_method::MethodId;
-use crate::feature::WorkerFeature;
 use crate::ids::{CoordinatorId, JobId, LeaseId, ProcessId, WorkerId};
 use crate::language::Language;
 use crate::session::SessionEvent;
@@ -21,19 +20,10 @@ use crate::work::{Failure, Priority, Role, Work};
 
 pub use calls::{CallEnd, CallProgress, CallWanted, OutputVisibility, PROGRESS_INTERVAL, ProbeResult};
 
-/// The protocol version of this build.
-pub const PROTOCOL_VERSION: u32 = 5;
-/// The oldest protocol version that this build understands.
-pub const PROTOCOL_VERSION_MIN: u32 = 5;
-
 /// A worker's first message, which carries its identity and capabilities.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// Oldest protocol version that the worker understands.
-    pub protocol_min: u32,
-    /// Newest protocol version that the worker understands.
-    pub protocol_max: u32,
-    /// The release version, for information only.
+    /// The name of the release, for information only. The wire form adds the protocol number.
     pub build: String,
     /// The worker's id, which is stable across restarts.
     pub worker: WorkerId,
@@ -43,14 +33,8 @@ pub struct Hello {
     pub slots: BTreeMap<Role, u32>,
     /// The languages that the worker can judge, each with its interpreter or compiler version.
     pub languages: Vec<(Language, String)>,
-    /// The languages other than Python 3 in which the worker can generate programs. Empty for older releases.
+    /// The languages other than Python 3 in which the worker can generate programs.
     pub session_languages: Vec<Language>,
-    /// Whether the worker can judge with an interactor. Older releases cannot.
-    pub runs_interactors: bool,
-    /// Whether the worker can run a checker after an interactor.
-    pub runs_checked_interactors: bool,
-    /// The worker's supported features. Only features that older releases lack are listed.
-    pub features: Vec<WorkerFeature>,
     /// The isolation level of the worker's sandbox, or `None` if the worker does not run programs.
     pub isolation: Option<Isolation>,
     /// The number of CPU cores that the worker may use.
@@ -68,18 +52,18 @@ pub struct Hello {
     /// Whether runs may pass arguments to those methods.
     pub allows_method_arguments: bool,
     /// The installed Python modules that programs can import, sorted, one on each line. `None` if the worker judges nothing,
-    /// belongs to a local run, or is of an older release.
+    /// or belongs to a local run.
     pub libraries: Option<String>,
     /// The time until the worker exits, in milliseconds. The worker is not assigned jobs that would run past that time.
     pub time_limit_ms: Option<u64>,
     /// The test sets in the worker's cache, most recently used first. The scheduler prefers this worker for jobs that
     /// need one of these test sets.
     pub test_sets: Vec<Digest>,
-    /// The id of the worker process, or `None` for older releases.
-    pub process: Option<ProcessId>,
+    /// The id of the worker process.
+    pub process: ProcessId,
 }
 
-/// The limits on a worker's use of its host's CPUs. Empty for older releases, and for workers that run no programs.
+/// The limits on a worker's use of its host's CPUs. Empty for workers that run no programs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CpuLimits {
     /// The numbers of the CPUs on which the worker may run.
@@ -97,12 +81,12 @@ pub struct EndpointOffer {
     /// Why the worker stopped using the endpoint, for example because its key was rejected. `None` while the endpoint
     /// is usable.
     pub unusable: Option<String>,
-    /// A hash that is equal among the workers that call the same server. `None` for older releases.
+    /// A hash that is equal among the workers that call the same server. `None` in what clients see.
     pub server: Option<u64>,
     /// For a server of `--serve`, a hash of its command and checkpoint. For another server on the loopback, a hash of its
     /// address and its host's name.
     pub command: Option<u64>,
-    /// Whether the worker sends a key, so that calls may cost money. Older releases do not say.
+    /// Whether the worker sends a key, so that calls may cost money.
     pub has_key: bool,
 }
 
@@ -261,7 +245,7 @@ pub enum WorkerMsg {
         /// The call.
         wanted: CallWanted,
     },
-    /// The state of the calls in flight, sent every [`PROGRESS_INTERVAL`] to a coordinator that watches calls.
+    /// The state of the calls in flight, sent every [`PROGRESS_INTERVAL`].
     CallsProgressed {
         /// The calls.
         calls: Vec<CallProgress>,
@@ -302,7 +286,7 @@ pub enum WorkerMsg {
         unaccounted: u32,
         /// Whether the session's endpoint is unavailable, in which case other sessions on that endpoint would fail too.
         is_outage: bool,
-        /// For an outage, the API that the model needs instead of the one that was called. Older workers never set it.
+        /// For an outage, the API that the model needs instead of the one that was called.
         needed_api: Option<ApiFormat>,
         /// The file in which the worker's copy of the method differs from the one that was submitted.
         edited_file: Option<String>,
@@ -331,20 +315,13 @@ pub enum CoordMsg {
         lease_ms: u64,
         /// Ping interval, in milliseconds.
         ping_ms: u64,
-        /// The coordinator's id, or `None` for older releases. The core logic leaves this unset, and the server layer
-        /// fills it in.
-        coordinator: Option<CoordinatorId>,
-        /// Whether the coordinator understands [`WorkerMsg::CallsProgressed`] and [`WorkerMsg::Probed`].
-        watches_calls: bool,
+        /// The coordinator's id. The core does not know it, so the server replaces [`CoordinatorId::PLACEHOLDER`].
+        coordinator: CoordinatorId,
     },
-    /// The coordinator rejects the worker.
+    /// A coordinator up to release 0.9 refuses the worker for its protocol.
     Reject {
-        /// The reason for the rejection, with a hint for the user.
+        /// The reason, which names both releases.
         reason: String,
-        /// Oldest protocol version that the coordinator accepts.
-        protocol_min: u32,
-        /// Newest protocol version that the coordinator accepts.
-        protocol_max: u32,
     },
     /// Jobs for the worker.
     Jobs(Vec<JobGrant>),
@@ -412,7 +389,7 @@ pub enum CoordMsg {
         /// The call's id.
         call: u64,
     },
-    /// Answer a client's question. Only for a worker with [`WorkerFeature::Checks`].
+    /// Answer a client's question.
     Check {
         /// A lease without a job. The worker requests the permits for the check's calls under it.
         lease: LeaseId,

@@ -42,11 +42,11 @@ pub struct PackageRules {
 /// What a coordinator must know of a package's rules without reading them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PackageKind {
-    /// Every worker that knows packages can follow them.
+    /// They have neither a grader nor included code, and at most a validator of one source without ratios.
     Plain,
-    /// They need [`WorkerFeature::PackagePrograms`](crate::feature::WorkerFeature::PackagePrograms).
+    /// They have a grader, or another kind of validator. This is part of a comparator's name, and so of fingerprints.
     Extended,
-    /// They need that feature to add code to an answer, which the answer can then read.
+    /// They add code to an answer, which the answer can then read.
     Linked,
 }
 
@@ -158,7 +158,6 @@ impl PackageRules {
     fn kind(&self) -> PackageKind {
         let program = self.validator.program();
         let is_extended = self.grader.is_some() || program.is_some_and(|program| program.sources.is_some());
-        // Older workers ignore the ratio of an accepted output.
         let has_ratios = self.scoring.is_some()
             && program.is_some_and(|program| program.convention == ValidatorConvention::LightCpVerifier);
 

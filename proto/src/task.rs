@@ -11,7 +11,7 @@ use crate::digest::Digest;
 
 /// The marker line that shows where the program goes in a test: after the setup and before the test code.
 pub const PROGRAM_LINE: &str = "#: program\n";
-/// The last line of a function's test whose output the judge keeps. For older workers it is a comment.
+/// The last line of a function's test whose output the judge keeps.
 pub const OUTPUT_LINE: &str = "\n#: output\n";
 /// The marker line that starts the test-only part of a harness. If the tests run in a separate process, that part never
 /// runs in the program's process.
@@ -235,11 +235,7 @@ pub fn code_of(test: &str) -> &str {
     line.map_or(test, |at| &test[at + PROGRAM_LINE.len()..])
 }
 
-/// The JSON representation of a task type.
-///
-/// An older release rejects newer variants, so it never judges a test without the harness or separate process that the
-/// test requires. However, an older release would ignore an unknown key in an object that also has the key `function`.
-/// A task whose tests run in a separate process therefore uses the key `separate` instead of `function`.
+/// The stored form of a task type.
 #[derive(Serialize, Deserialize)]
 #[serde(
     untagged,
@@ -297,41 +293,32 @@ impl<H> From<TaskType<H>> for TaskTypeJson<H> {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+    use serde_json::json;
+
     use super::*;
 
     #[test]
-    fn older_releases_reject_tasks_with_harness() {
-        let with_harness = TaskType::from_entry_point(Some("f".to_owned()), Some(Digest::compute(b"")));
-        for (task, older) in [
-            (TaskType::Stdio, Some(None)),
-            (TaskType::function("f"), Some(Some("f"))),
-            (with_harness, None),
-            (TaskType::Joined { open_braces: 2 }, None),
+    fn tasks_keep_their_stored_forms() {
+        let harness = Digest::compute(b"");
+        let with_harness = TaskType::from_entry_point(Some("f".to_owned()), Some(harness));
+        let separate = |task: &TaskType| task.clone().with_separation(TestSeparation::Separate);
+
+        for (task, stored) in [
+            (TaskType::Stdio, json!(null)),
+            (TaskType::function("f"), json!("f")),
+            (TaskType::Joined { open_braces: 2 }, json!({"open_braces": 2})),
+            (
+                separate(&TaskType::function("f")),
+                json!({"separate": "f", "harness": null}),
+            ),
+            (
+                separate(&with_harness),
+                json!({"separate": "f", "harness": harness}),
+            ),
+            (with_harness, json!({"function": "f", "harness": harness})),
         ] {
-            let json = serde_json::to_string(&task).unwrap();
-            assert_eq!(serde_json::from_str::<TaskType>(&json).unwrap(), task);
-            assert_eq!(serde_json::from_str::<Option<&str>>(&json).ok(), older);
-        }
-    }
-
-    #[test]
-    fn older_releases_reject_tasks_with_separate_tests() {
-        #[derive(Serialize, Deserialize)]
-        #[serde(untagged)]
-        enum Older {
-            Function(String),
-            WithHarness { function: String, harness: Digest },
-        }
-        for harness in [None, Some(Digest::compute(b""))] {
-            let joined = TaskType::from_entry_point(Some("f".to_owned()), harness);
-            let json = serde_json::to_string(&joined).unwrap();
-            let older: Older = serde_json::from_str(&json).unwrap();
-            assert_eq!(serde_json::to_string(&older).unwrap(), json);
-
-            let separate = joined.with_separation(TestSeparation::Separate);
-            let json = serde_json::to_string(&separate).unwrap();
-            assert_eq!(serde_json::from_str::<TaskType>(&json).unwrap(), separate);
-            assert!(serde_json::from_str::<Older>(&json).is_err(), "{json}");
+            assert_eq!(serde_json::to_value(&task).unwrap(), stored);
+            assert_eq!(serde_json::from_value::<TaskType>(stored).unwrap(), task);
         }
     }
 

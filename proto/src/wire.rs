@@ -7,7 +7,7 @@
 //! truncated before sending, so that its length never makes a message invalid.
 //!
 //! Conversions from the wire format implement `TryFrom`. They validate every length, number and enum value, and report
-//! which field is invalid. Unknown fields from a newer peer are ignored.
+//! which field is invalid. Unknown fields are ignored, since stored messages may have fields that were since removed.
 
 #[macro_use]
 mod tables;
@@ -33,7 +33,6 @@ use bytes::Bytes;
 
 pub use bounds::*;
 pub use fields::FieldReader;
-pub use languages::split_languages;
 
 use crate::evaluation::EvaluationReport;
 use crate::problem::{ReferenceMaterial, TestSet};

@@ -1,7 +1,6 @@
 //! Tests of comparisons that the coordinator finishes without a client.
 
 mod crashes;
-mod older_releases;
 mod stopping;
 mod study;
 

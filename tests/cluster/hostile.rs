@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 
-use prost::Message;
-use roundhouse_proto::link::{Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WorkerMsg};
+use roundhouse_proto::link::{Hello, WorkerMsg};
 use roundhouse_proto::wire::v1;
 use roundhouse_proto::{Digest, Role};
 use roundhouse_tests::fleet::Fleet;
@@ -58,19 +57,14 @@ fn peak_memory_kb(pid: u32) -> u64 {
     most.parse().unwrap()
 }
 
-fn hello(protocol_min: u32, protocol_max: u32) -> v1::WorkerMsg {
+fn hello() -> v1::WorkerMsg {
     let hello = Hello {
-        protocol_min,
-        protocol_max,
         build: "9.9".to_owned(),
         worker: "00000000-0000-4000-8000-000000000007".parse().unwrap(),
-        process: None,
+        process: roundhouse_proto::ProcessId(uuid::Uuid::nil()),
         session_languages: Vec::new(),
-        runs_interactors: false,
-        runs_checked_interactors: false,
         allows_method_arguments: false,
         libraries: None,
-        features: Vec::new(),
         name: "stranger".to_owned(),
         slots: BTreeMap::from([(Role::Gen, 64)]),
         languages: Vec::new(),
@@ -106,8 +100,8 @@ fn send_garbage(fleet: &Fleet) -> Vec<Peer> {
     for (role, method) in [
         ("worker", "Link/Link"),
         ("worker", "Blobs/Write"),
-        ("admin", "Control/Submit"),
-        ("admin", "Control/Nothing"),
+        ("admin", "ControlPlane/Submit"),
+        ("admin", "ControlPlane/Nothing"),
     ] {
         let mut peer = Peer::begin(fleet, role, 0);
         let stream = peer.call(method);
@@ -120,7 +114,7 @@ fn send_garbage(fleet: &Fleet) -> Vec<Peer> {
     let mut guessing = Peer::begin(fleet, "admin", 1 << 16);
     for n in 0..300 {
         guessing.set_credential(&format!("rh_{n:064}"));
-        guessing.call("Control/ListRuns");
+        guessing.call("ControlPlane/ListRuns");
         guessing.listen();
     }
     peers.push(guessing);
@@ -188,7 +182,7 @@ fn worker_that_stops_reading_loses_its_jobs() {
     assert_serving(&mut fleet, |fleet| {
         let mut peer = Peer::begin(fleet, "worker", 0);
         let link = peer.call("Link/Link");
-        peer.send_message(link, &hello(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION));
+        peer.send_message(link, &hello());
         let (running, spooled) = (Vec::new(), Vec::new());
         peer.send_message(
             link,
@@ -235,25 +229,4 @@ fn slow_uploads_do_not_delay_sessions() {
             sent_n += 1;
         })
     });
-}
-
-#[test]
-fn protocol_mismatch_reports_both_versions() {
-    for flags in [&[][..], &["--secure"]] {
-        let fleet = Fleet::start_with(flags);
-        let mut peer = Peer::begin(&fleet, "worker", 1 << 16);
-        let link = peer.call("Link/Link");
-        peer.send_message(link, &hello(900, 901));
-        let reply: v1::CoordMsg = peer.receive_message();
-        let Some(v1::coord_msg::Msg::Reject(reject)) = reply.msg else {
-            panic!("{:?}", reply.encode_to_vec());
-        };
-        let ours = format!("supports protocol versions {PROTOCOL_VERSION_MIN} to {PROTOCOL_VERSION}, ");
-        assert!(reject.reason.contains(&ours), "{}", reject.reason);
-        assert!(
-            reject.reason.contains("(9.9) supports 900 to 901"),
-            "{}",
-            reject.reason
-        );
-    }
 }

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
-use roundhouse_tests::older_coordinator::disguise;
 use roundhouse_tests::{
     ProcessOutput, TestDir, assert_has, coordinator, entries, json, printed_command, wait_until,
 };
@@ -378,16 +377,6 @@ fn submitted_repeat_of_losses_keeps_crashes() {
     assert_crash_is_not_repeated(|comparison, flags| {
         let fleet = comparison.fleet_with_function();
         comparison.submit(&fleet, flags, 3)
-    });
-}
-
-#[test]
-fn driving_clients_repeat_of_losses_keeps_crashes() {
-    assert_crash_is_not_repeated(|comparison, flags| {
-        let fleet = comparison.fleet_with_function();
-        let older = disguise(fleet.address().to_owned());
-        let line = format!("submit --wait {FLAGS} {flags} --coordinator http://{older}");
-        comparison.command(&line, 3)
     });
 }
 

@@ -358,7 +358,7 @@ impl Lab {
             call: lease.seq,
             speaker: Speaker::Coder,
             prompt_tokens: 0,
-            max_tokens: Some(10),
+            max_tokens: 10,
             has_begun: false,
         };
         self.send(link, WorkerMsg::CallWanted { lease, wanted });

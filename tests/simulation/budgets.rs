@@ -351,7 +351,7 @@ impl Lab {
                         call: lease.seq,
                         speaker: Speaker::Coder,
                         prompt_tokens: 0,
-                        max_tokens: Some(10),
+                        max_tokens: 10,
                         has_begun: false,
                     };
                     replies.push(WorkerMsg::CallWanted { lease, wanted });

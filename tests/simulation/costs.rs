@@ -28,8 +28,6 @@ fn now() -> EventTime {
 
 pub(super) fn hello(n: usize) -> Hello {
     Hello {
-        protocol_min: 1,
-        protocol_max: 1,
         build: "0.1.0".to_owned(),
         worker: worker_id(n),
         name: format!("worker {n}"),
@@ -43,13 +41,10 @@ pub(super) fn hello(n: usize) -> Hello {
         endpoints: Vec::new(),
         time_limit_ms: None,
         test_sets: Vec::new(),
-        process: None,
+        process: roundhouse_proto::ProcessId(uuid::Uuid::nil()),
         session_languages: Vec::new(),
-        runs_interactors: false,
-        runs_checked_interactors: false,
         allows_method_arguments: false,
         libraries: None,
-        features: Vec::new(),
         methods: Vec::new(),
     }
 }

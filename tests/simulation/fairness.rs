@@ -206,7 +206,7 @@ impl Lab {
             call: lease.seq,
             speaker: Speaker::Coder,
             prompt_tokens: 1,
-            max_tokens: None,
+            max_tokens: roundhouse_proto::Sampling::default().max_tokens,
             has_begun: false,
         };
         WorkerMsg::CallWanted { lease, wanted }

@@ -39,7 +39,7 @@ const ALLOCATIONS: [Allocation; 4] = [
         cpus: 8..16,
         quota: Some((77, 2)),
     },
-    // Workers of an older release do not report their CPUs.
+    // This worker does not know its CPUs.
     Allocation {
         host: 1,
         cores: 2,
@@ -160,8 +160,8 @@ impl HeldJob {
 pub(crate) struct Worker {
     /// The worker's number. A replacement process may get a different number.
     pub(crate) n: usize,
-    /// The worker's process number, or `None` if the worker runs an older release.
-    pub(crate) process: Option<usize>,
+    /// The worker's process number.
+    pub(crate) process: usize,
     /// Whether this worker is a copy of another worker and has the same worker number.
     pub(crate) is_copy: bool,
     /// Earliest simulated time at which the worker retries joining after a rejection, in milliseconds.
@@ -193,7 +193,7 @@ impl Worker {
     pub(crate) fn new(n: usize, member: PlannedWorker) -> Self {
         Self {
             n,
-            process: (!n.is_multiple_of(5)).then_some(n),
+            process: n,
             is_copy: false,
             joins_at_ms: 0,
             member,
@@ -225,18 +225,13 @@ impl Worker {
         };
         let allocation = &ALLOCATIONS[ALLOCATION_OF[self.n % ALLOCATION_OF.len()]];
         Box::new(Hello {
-            protocol_min: 1,
-            protocol_max: 1,
             build: "0.1.0".to_owned(),
             worker: worker_id(self.n),
             name: format!("worker {}", self.n),
             slots: self.member.slots.clone(),
             session_languages: Vec::new(),
-            runs_interactors: false,
-            runs_checked_interactors: false,
             allows_method_arguments: false,
             libraries: None,
-            features: Vec::new(),
             languages: if is_evaluating {
                 let interpreters = self.member.interpreters.iter();
                 let interpreters = interpreters.map(|name| (Language::Python3, (*name).to_owned()));
@@ -259,7 +254,7 @@ impl Worker {
             },
             time_limit_ms: None,
             test_sets: Vec::new(),
-            process: self.process.map(|n| ProcessId(worker_id(n).0)),
+            process: ProcessId(worker_id(self.process).0),
             methods: Vec::new(),
         })
     }

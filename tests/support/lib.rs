@@ -10,7 +10,6 @@ pub mod judge_service;
 pub mod mask;
 pub mod model_server;
 pub mod monitoring;
-pub mod older_coordinator;
 pub mod pages;
 pub mod peer;
 pub mod postgres;

@@ -6,15 +6,16 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use prost::Message;
+use roundhouse_proto::protocol::PROTOCOL;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::fleet::Fleet;
-use crate::{WAIT_MAX, json};
+use crate::json;
 
 /// The HTTP/2 connection preface.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -83,10 +84,8 @@ pub struct Peer {
     wire: Box<dyn Wire>,
     authorization: Option<String>,
     streams_n: u32,
-    /// Bytes that have been received but not yet parsed into frames. `answers` holds the response data that has not
-    /// been decoded yet.
+    /// Bytes that have been received but not yet parsed into frames.
     frames: Vec<u8>,
-    answers: Vec<u8>,
 }
 
 impl Peer {
@@ -105,7 +104,6 @@ impl Peer {
             authorization: authorization.map(|secret| format!("Bearer {secret}")),
             streams_n: 0,
             frames: Vec::new(),
-            answers: Vec::new(),
         };
         peer.write(PREFACE);
         // SETTINGS_INITIAL_WINDOW_SIZE
@@ -135,6 +133,7 @@ impl Peer {
     /// Starts a request to `method`, which is given without the prefix `/roundhouse.v1.`. Returns the stream id.
     pub fn call(&mut self, method: &str) -> u32 {
         let path = format!("/roundhouse.v1.{method}");
+        let protocol = PROTOCOL.to_string();
         let mut headers = vec![
             (":method", "POST"),
             (":scheme", "http"),
@@ -142,6 +141,7 @@ impl Peer {
             (":authority", "localhost"),
             ("content-type", "application/grpc"),
             ("te", "trailers"),
+            ("roundhouse-protocol", &protocol),
         ];
         headers.extend(self.authorization.as_deref().map(|text| ("authorization", text)));
         let mut block = Vec::new();
@@ -196,30 +196,10 @@ impl Peer {
             match (head[3], head[4]) {
                 (SETTINGS, 0) => self.frame(SETTINGS, 1, 0, &[]),
                 (PING, 0) => self.frame(PING, 1, 0, &payload),
-                (DATA, _) => self.answers.extend(payload),
                 _ => {}
             }
         }
         true
-    }
-
-    /// Waits for the next response message.
-    pub fn receive_message<M: Message + Default>(&mut self) -> M {
-        let begun = Instant::now();
-        loop {
-            if let Some([_, length @ ..]) = self.answers.first_chunk::<5>() {
-                let end = 5 + usize::try_from(u32::from_be_bytes(*length)).expect("the message length fits");
-                if self.answers.len() >= end {
-                    let message = M::decode(&self.answers[5..end]).expect("the message decodes");
-                    self.answers.drain(..end);
-                    return message;
-                }
-            }
-            assert!(
-                self.listen() && begun.elapsed() < WAIT_MAX,
-                "the connection ended before it was answered"
-            );
-        }
     }
 
     /// Keeps the connection open on a background thread and calls `act` periodically, until the returned handle is

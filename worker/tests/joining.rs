@@ -463,23 +463,24 @@ async fn hint_about_missing_endpoint_is_printed_once() {
 }
 
 #[tokio::test]
-async fn rejected_worker_prints_reason_and_exits() {
+async fn worker_that_an_older_coordinator_refuses_names_the_upgrade_and_exits() {
     let mut coordinator = Coordinator::start().await;
     let worker = Worker::start(&coordinator, &["--role", "gen"], &[("OPENAI_API_KEY", "sk-1")]);
     let mut side = coordinator.next_link().await;
     assert!(matches!(side.receive().await, Some(WorkerMsg::Hello(_))));
     side.send(CoordMsg::Reject {
         reason: "use the same release of both".to_owned(),
-        protocol_min: 9,
-        protocol_max: 9,
     })
     .await;
     let (code, stderr) = worker.end().await;
     assert_eq!(
-        (code, lines(&stderr)),
+        (code, stderr),
         (
             Some(1),
-            vec!["error: the coordinator rejected this worker: use the same release of both"]
+            format!(
+                "error: use the same release of both\nhint: {}\n",
+                roundhouse_proto::protocol::COORDINATOR_UPGRADE
+            )
         )
     );
 }

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use roundhouse_proto::link::{
-    CoordMsg, Hello, JobGrant, JobResult, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WorkerMsg,
-};
+use roundhouse_proto::link::{CoordMsg, Hello, JobGrant, JobResult, WorkerMsg};
 use roundhouse_proto::wire::v1;
 use roundhouse_proto::{
     Audit, CaseResult, Clip, EvaluationReport, GenerationOutcome, Isolation, Language, Payload, Role,
@@ -214,17 +212,12 @@ fn report() -> EvaluationReport {
 fn hello(slots: BTreeMap<Role, u32>) -> Hello {
     let worker = uuid::Uuid::new_v4();
     Hello {
-        protocol_min: PROTOCOL_VERSION_MIN,
-        protocol_max: PROTOCOL_VERSION,
         build: "bench".to_owned(),
         worker: WorkerId(worker),
-        process: None,
+        process: roundhouse_proto::ProcessId(uuid::Uuid::nil()),
         session_languages: Vec::new(),
-        runs_interactors: false,
-        runs_checked_interactors: false,
         allows_method_arguments: false,
         libraries: None,
-        features: Vec::new(),
         name: format!("bench {worker}"),
         cores: slots.values().copied().max().unwrap_or(1),
         slots,

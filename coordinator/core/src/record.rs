@@ -80,7 +80,7 @@ pub struct RunRecord {
     pub finished: Option<WallTimestamp>,
     /// Why a user cancelled the run. Cleared when the run is retried.
     pub cancelled: Option<String>,
-    /// The cause of that cancellation. None if the client or the coordinator was of release 0.7 or earlier.
+    /// The cause of that cancellation. Releases up to 0.7 stored none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cancel_cause: Option<CancelCause>,
     /// The endpoint that serves the run's calls, once one is chosen.
@@ -105,7 +105,7 @@ pub struct RunRecord {
     /// the database. Calls made after that state are in no record.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_restored: bool,
-    /// Whether the run's final programs wait to be judged on another machine. Older releases ignore this, and judge them.
+    /// Whether the run's final programs wait to be judged on another machine.
     #[serde(default, skip_serializing_if = "is_default")]
     pub defers_judging: bool,
     /// Whether the run has yet to copy the sessions of [`crate::run::RunSpec::sources`].
@@ -114,8 +114,8 @@ pub struct RunRecord {
     /// Says why the run has asked again for samples that its sources have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked_again: Option<String>,
-    /// Whether the run has the token limits of release 0.7 in spite of its specification, because only older workers could
-    /// begin it.
+    /// Whether the run has the token limits of release 0.7 in spite of its specification, because releases 0.8 and 0.9
+    /// let workers of 0.7 begin it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_former_limits: bool,
     /// Whether the answers have proved so long that the run continues only with a budget.
@@ -423,26 +423,13 @@ impl PendingFile {
     }
 }
 
-/// The oldest version of the store in which a ready-made program has no job record until it is assigned to a worker, and
-/// in which a run may have only the files of its summary. Older releases would try to generate such a program, and
-/// would leave such a run with some of its files.
-pub const MANY_SAMPLES_SCHEMA: u32 = 2;
-/// The oldest version of the store in which a run may have a source. Older releases would pay for its answers again.
-pub const SOURCES_SCHEMA: u32 = 3;
-/// The oldest version of the store in which a session may have the ending of an external method. Older releases would
-/// take that record for damage.
-pub const METHODS_SCHEMA: u32 = 4;
-/// The oldest version of the store in which a run may raise its token limit. Older releases would finish such a run with
-/// a lower one.
-pub const RAISED_LIMITS_SCHEMA: u32 = 5;
-
 /// One change to the store.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StoreWrite {
     /// Records how many times the coordinator has started.
     Epoch(u32),
-    /// Raises the store's version, so that older releases refuse to open it.
+    /// Records the store's version, so that older releases refuse to open it. The store itself makes this write.
     Schema(u32),
     /// Inserts or replaces a run.
     Run(RunRecord),

@@ -6,7 +6,7 @@ mod kept;
 pub mod method_version;
 pub mod observed;
 pub mod questions;
-mod tagged;
+pub(crate) mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -286,7 +286,7 @@ pub struct RunSpec {
     /// The [name of the build](roundhouse_proto::release) that started the run.
     pub version: String,
     /// The settings of the run's sessions.
-    #[serde(with = "tagged")]
+    #[serde(deserialize_with = "stored::without_tag")]
     pub session: SessionSettings,
     /// The source of the model's responses.
     #[serde(default)]
@@ -298,7 +298,7 @@ pub struct RunSpec {
     #[serde(default, skip_serializing_if = "is_default")]
     pub files: RunFileSet,
     /// The digests of the prompt templates in use, by name.
-    #[serde(with = "tagged")]
+    #[serde(deserialize_with = "stored::without_tag")]
     pub prompts: BTreeMap<String, Digest>,
     /// The digest of the encoded [`roundhouse_proto::PromptSet`], or None if all templates are built in.
     pub prompt_set: Option<Digest>,
@@ -315,14 +315,14 @@ pub struct RunSpec {
     /// Whether each round's program is judged like a final program. These results only appear in the summary.
     #[serde(default)]
     pub evaluate_rounds: bool,
-    /// When a problem's own limits replace those of `session`. Older coordinators refuse this field.
+    /// When a problem's own limits replace those of `session`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub round_limits_rule: LimitsRule,
-    /// Whether final programs also run on [`Self::examples_of`]. Older coordinators refuse this field.
+    /// Whether final programs also run on [`Self::examples_of`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub judges_examples: bool,
     /// Whether a model's requests get a second limit once one of its answers has exceeded the first. The requests of a
-    /// comparison never change, or one side could think for longer. Older coordinators refuse this field.
+    /// comparison never change, or one side could think for longer.
     #[serde(default, skip_serializing_if = "is_default")]
     pub may_bound_reasoning: bool,
     /// The number of failed attempts after which a job fails permanently.
@@ -334,7 +334,7 @@ pub struct RunSpec {
     /// The initial priority, in `-100..=100`. Higher priorities are scheduled first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub priority: i8,
-    /// Whether the run waits until its comparison releases it. Older coordinators refuse this field.
+    /// Whether the run waits until its comparison releases it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_held: bool,
     /// The limits, budget and prices for model calls.
@@ -343,30 +343,29 @@ pub struct RunSpec {
     /// The earlier run whose failed problems are retried by this run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parent: Option<RunId>,
-    /// Set if the run is a later stage of a baseline. Older coordinators refuse this field.
+    /// Set if the run is a later stage of a baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<LaterStage>,
-    /// An earlier run of the same experiment, whose budget this run shares. Older coordinators refuse this field.
+    /// An earlier run of the same experiment, whose budget this run shares.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continues: Option<RunId>,
-    /// The first run from which this run takes samples. Older coordinators refuse this field.
+    /// The first run from which this run takes samples.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<RunSource>,
-    /// The runs that may have samples which `source` lacks, the preferred one first. Older coordinators refuse this field.
+    /// The runs that may have samples which `source` lacks, the preferred one first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further_sources: Vec<RunSource>,
-    /// The runs of a fleet's experiment that `--new` had replaced when this one was submitted. Older coordinators refuse
-    /// this field.
+    /// The runs of a fleet's experiment that `--new` had replaced when this one was submitted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub superseded: BTreeSet<RunId>,
     /// What a local run has observed of its model and of its machine.
     #[serde(default, skip_serializing_if = "is_default")]
     pub observed: ObservedFacts,
     /// The models that a fleet's workers found just before the run was submitted, if they were asked. The run takes only
-    /// the stored samples and replies of these models. Older coordinators refuse this field.
+    /// the stored samples and replies of these models.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checked_models: Option<Vec<AnsweringModel>>,
-    /// Set for a run of an external method. Older coordinators refuse this field.
+    /// Set for a run of an external method.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method_version: Option<MethodVersion>,
     /// Difficulty and tags, keyed by 1-based data set row. Problems with neither are omitted.

@@ -5,7 +5,6 @@ pub(crate) mod cancel;
 pub(crate) mod delete;
 pub(crate) mod edits;
 pub mod error_cause;
-mod former_limits;
 pub(crate) mod hold;
 mod identity;
 pub mod load;

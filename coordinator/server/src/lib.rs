@@ -45,7 +45,7 @@ use roundhouse_proto::shell::{shell_path, shell_word};
 use roundhouse_runtime::CoordinatorAddress;
 use roundhouse_runtime::access::{AccessOptions, CredentialRole};
 use roundhouse_runtime::rpc::blobs_server::BlobsServer;
-use roundhouse_runtime::rpc::control_server::ControlServer;
+use roundhouse_runtime::rpc::control_plane_server::ControlPlaneServer;
 use roundhouse_runtime::rpc::link_server::LinkServer;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -438,7 +438,7 @@ impl CoordinatorServer {
         let control = ControlService::new(&server, blobs, options.url);
         let routes = Routes::new(LinkServer::new(link))
             .add_service(BlobsServer::new(blob_service).max_decoding_message_size(REQUEST_BYTES_MAX))
-            .add_service(ControlServer::new(control).max_decoding_message_size(REQUEST_BYTES_MAX));
+            .add_service(ControlPlaneServer::new(control).max_decoding_message_size(REQUEST_BYTES_MAX));
         server.delegates = DelegateConnector(routes.clone());
         let serving = listener::serve(options.listener, options.security, routes, stop);
         server.serving.spawn(serving);

@@ -218,6 +218,7 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use roundhouse_proto::wire::v1;
+    use roundhouse_runtime::CoordinatorAddress;
     use roundhouse_runtime::rpc::blobs_client::BlobsClient;
     use roundhouse_runtime::rpc::blobs_server::BlobsServer;
     use roundhouse_storage::blobs::BlobStore;
@@ -246,7 +247,8 @@ mod tests {
         let serving = tokio::spawn(serving);
 
         let mut silent = TcpStream::connect(address).await.unwrap();
-        let mut client = BlobsClient::connect(format!("http://{address}")).await.unwrap();
+        let address: CoordinatorAddress = format!("http://{address}").parse().unwrap();
+        let mut client = BlobsClient::new(address.channel());
         let digests = Vec::new();
         let reply = client.stat(v1::StatRequest { digests }).await.unwrap();
         assert_eq!(reply.into_inner(), v1::StatReply::default());

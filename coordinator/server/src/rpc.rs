@@ -1,4 +1,4 @@
-//! The gRPC services: `Link` for workers (here), `Blobs` (`rpc::blobs`), and `Control` for clients (`rpc::control`).
+//! The gRPC services: `Link` for workers (here), `Blobs` (`rpc::blobs`), and `ControlPlane` for clients (`rpc::control`).
 //!
 //! Worker messages become events for the driver. Any large values in a message are first stored as blobs, so that an
 //! event only refers to durable values. The services make no decisions about runs.
@@ -16,11 +16,13 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use prost::Message;
 use roundhouse_core::{Event, LinkId};
-use roundhouse_proto::link::{CoordMsg, Hello, JobResult, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN, WorkerMsg};
+use roundhouse_proto::link::{CoordMsg, Hello, JobResult, WorkerMsg};
+use roundhouse_proto::protocol::{CallerKind, PeerRelease};
 use roundhouse_proto::wire::{GRANTS_MAX, WIRE_INLINE_MAX, v1};
 use roundhouse_proto::{
     CoordinatorId, EvaluationReport, GenerationOutcome, Payload, RunId, SessionEvent, Work,
 };
+use roundhouse_runtime::protocol;
 use roundhouse_runtime::rpc::{invalid, link_server};
 use roundhouse_storage::blobs::{BlobError, BlobStore, fits_record};
 use tokio_stream::wrappers::ReceiverStream;
@@ -111,12 +113,9 @@ impl link_server::Link for LinkService {
             .await
             .map_err(|_| Status::deadline_exceeded("expected a hello message first, received nothing"))??
             .ok_or_else(|| Status::invalid_argument("expected a hello message first"))?;
-        // Check the version first, because the rest of a newer worker's message may be unreadable.
-        if let Some(v1::worker_msg::Msg::Hello(hello)) = &first.msg
-            && let Some(reject) = rejection(hello)
-        {
-            let only_message = tokio_stream::once(Ok(v1::CoordMsg::from(reject)));
-            return Ok(Response::new(Box::pin(only_message)));
+        // Check the protocol first, because the rest of another release's message may be unreadable.
+        if let Some(v1::worker_msg::Msg::Hello(hello)) = &first.msg {
+            check_protocol(hello)?;
         }
         let WorkerMsg::Hello(hello) = WorkerMsg::try_from(first).map_err(invalid)? else {
             return Err(Status::invalid_argument("expected a hello message first"));
@@ -165,7 +164,7 @@ async fn close_unless_drained(connection: &ConnectionGuard, all_sent: &Cancellat
 /// Adds the coordinator's id to a welcome message, because the core does not know the id.
 fn with_coordinator(mut msg: CoordMsg, id: CoordinatorId) -> CoordMsg {
     if let CoordMsg::Welcome { coordinator, .. } = &mut msg {
-        *coordinator = Some(id);
+        *coordinator = id;
     }
     msg
 }
@@ -214,29 +213,11 @@ fn split(msg: CoordMsg) -> Vec<v1::CoordMsg> {
     messages
 }
 
-/// Returns a rejection if the worker and this coordinator have no protocol version in common.
-fn rejection(hello: &v1::Hello) -> Option<CoordMsg> {
-    let least = u64::from(PROTOCOL_VERSION_MIN);
-    let most = u64::from(PROTOCOL_VERSION);
-    if hello.protocol_min <= most && hello.protocol_max >= least {
-        return None;
-    }
-
-    let build: String = hello.build.chars().filter(|c| !c.is_control()).take(64).collect();
-    let reason = format!(
-        "this coordinator ({}) supports protocol versions {least} to {most}, but the worker ({build}) \
-         supports {} to {}; use the same release for both",
-        roundhouse_proto::release::name(),
-        hello.protocol_min,
-        hello.protocol_max,
-    );
-    tracing::warn!(target: LOG_TARGET, reason, "worker rejected");
-
-    Some(CoordMsg::Reject {
-        reason,
-        protocol_min: PROTOCOL_VERSION_MIN,
-        protocol_max: PROTOCOL_VERSION,
-    })
+/// Refuses a worker of another protocol. Unlike the headers of a request, its hello names the release in every version.
+fn check_protocol(hello: &v1::Hello) -> Result<(), Status> {
+    let release = PeerRelease::new(&hello.build, hello.protocol_max);
+    protocol::admit(&release, CallerKind::Worker)
+        .inspect_err(|_| tracing::warn!(target: LOG_TARGET, %release, "worker of another release refused"))
 }
 
 /// Signals that the link must be closed. The reason has already been logged.

@@ -17,7 +17,7 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use uuid::Uuid;
 
 use super::owner::user_name;
-use super::{ClientError, ControlClient, CoordinatorConnection};
+use super::{ClientError, ControlPlaneClient, CoordinatorConnection};
 
 /// The pauses between the requests of one check.
 const POLLING: Backoff = Backoff {
@@ -58,7 +58,7 @@ impl CoordinatorConnection {
     /// Same as [`Self::request`].
     pub async fn inspect(&self, run: RunId) -> Result<RunInspection, ClientError> {
         let request = v1::InspectRunRequest { run: run.into() };
-        let reply = self.call(ControlClient::inspect_run, request).await?;
+        let reply = self.call(ControlPlaneClient::inspect_run, request).await?;
 
         let fields = FieldReader::new("InspectRunReply");
         let mut models: Vec<AnsweringModel> = fields.each("models", reply.models, CHECKED_MODELS_MAX)?;
@@ -140,7 +140,7 @@ impl<'a> WorkerCheck<'a> {
 
         let reply = self
             .client
-            .call(ControlClient::check_workers, self.request.clone())
+            .call(ControlPlaneClient::check_workers, self.request.clone())
             .await?;
         let mut progress = CheckProgress::try_from(reply)?;
 

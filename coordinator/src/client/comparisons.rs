@@ -6,7 +6,7 @@ use roundhouse_proto::wire::{FieldReader, v1};
 use roundhouse_text::line::hinted_lines;
 
 use super::owner::user_name;
-use super::{ClientError, ControlClient, CoordinatorConnection, MESSAGE_CHARS_MAX};
+use super::{ClientError, ControlPlaneClient, CoordinatorConnection, MESSAGE_CHARS_MAX};
 
 impl CoordinatorConnection {
     /// Has the coordinator finish a comparison. Returns whether it was already working on the same one.
@@ -21,7 +21,7 @@ impl CoordinatorConnection {
             user: user_name().unwrap_or_default(),
         };
         Ok(self
-            .call(ControlClient::submit_comparison, request)
+            .call(ControlPlaneClient::submit_comparison, request)
             .await?
             .repeated)
     }
@@ -35,7 +35,7 @@ impl CoordinatorConnection {
             runs: runs.iter().copied().map(Into::into).collect(),
             user: user_name().unwrap_or_default(),
         };
-        let reply = self.call(ControlClient::get_comparison, request).await?;
+        let reply = self.call(ControlPlaneClient::get_comparison, request).await?;
 
         let fields = FieldReader::new("GetComparisonReply");
         let mut progress = serde_json::from_slice(&reply.progress)

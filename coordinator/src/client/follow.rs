@@ -311,10 +311,7 @@ impl<W: Write> ClientWatcher<'_, W> {
 
         let line = match error {
             ClientError::NotNow { message } => format!("note: {message}"),
-            ClientError::OutOfReach { .. }
-            | ClientError::Refused { .. }
-            | ClientError::Unknown { .. }
-            | ClientError::Answer(_) => format!(
+            ClientError::OutOfReach { .. } | ClientError::Refused { .. } | ClientError::Answer(_) => format!(
                 "note: lost the connection to the coordinator at {}; reconnecting",
                 self.client.address()
             ),

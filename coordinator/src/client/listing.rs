@@ -5,7 +5,7 @@ use roundhouse_runtime::rpc::RUNS_MAX;
 
 use super::owner::user_name;
 use super::seen::RunList;
-use super::{ClientError, ControlClient, CoordinatorConnection};
+use super::{ClientError, ControlPlaneClient, CoordinatorConnection};
 
 /// The maximum number of pages in one list.
 const PAGES_MAX: usize = 1_024;
@@ -41,7 +41,7 @@ impl RunPages {
         }
     }
 
-    /// Returns the request for the next page, if there is one. An older coordinator has only one page.
+    /// Returns the request for the next page, if there is one.
     pub(super) fn request(&self) -> Option<v1::ListRunsRequest> {
         let has_page = self.page_count == 0 || (self.next.is_some() && self.page_count < PAGES_MAX);
         has_page.then(|| v1::ListRunsRequest {
@@ -80,7 +80,7 @@ impl CoordinatorConnection {
     pub async fn runs(&self, scope: RunScope) -> Result<RunList, ClientError> {
         let mut pages = RunPages::new(scope);
         while let Some(request) = pages.request() {
-            pages.add(self.call(ControlClient::list_runs, request).await?)?;
+            pages.add(self.call(ControlPlaneClient::list_runs, request).await?)?;
         }
         Ok(pages.list)
     }

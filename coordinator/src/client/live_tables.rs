@@ -66,10 +66,7 @@ pub(crate) fn waits(words: &PageTexts, details: &v1::RunDetails) -> Vec<String> 
             "queued" => words.slots_busy,
             "awaits-all-sessions" | "awaits-source" => words.awaits_generation,
             "one-at-a-time" => words.one_at_a_time,
-            _ => first
-                .details
-                .as_deref()
-                .unwrap_or_else(|| details_of_older_coordinator(first)),
+            _ => &first.details,
         };
         let role = if jobs.role() == v1::Role::Gen {
             words.generation
@@ -83,17 +80,9 @@ pub(crate) fn waits(words: &PageTexts, details: &v1::RunDetails) -> Vec<String> 
     details.waiting.iter().filter_map(line).collect()
 }
 
-/// Returns why a job is waiting, which an older coordinator sends only as a part of the whole explanation.
-fn details_of_older_coordinator(job: &v1::JobExplanation) -> &str {
-    job.text.trim_start_matches(&format!("{} is waiting: ", job.job))
-}
-
 /// Explains why a run's details are unavailable.
 pub(crate) fn without_details(words: &PageTexts, error: &ClientError) -> String {
-    match error {
-        ClientError::Unknown { .. } => words.older_coordinator.to_owned(),
-        other => fill(words.no_answer, &[&other.first_line()]),
-    }
+    fill(words.no_answer, &[&error.first_line()])
 }
 
 /// Formats a duration given in milliseconds, using a suitable unit.
@@ -160,12 +149,12 @@ mod tests {
 
     const LINE: &str = "Generation (7 waiting): no generation worker is connected.";
 
-    fn lines_of(text: &str, details: Option<&str>) -> Vec<String> {
+    fn lines_of(text: &str, details: &str) -> Vec<String> {
         let first = v1::JobExplanation {
             job: "generate:001".to_owned(),
             state: "no-worker".to_owned(),
             text: text.to_owned(),
-            details: details.map(str::to_owned),
+            details: details.to_owned(),
             ..Default::default()
         };
         let details = v1::RunDetails {
@@ -182,14 +171,8 @@ mod tests {
     #[test]
     fn reason_for_waiting_does_not_depend_on_wording() {
         assert_eq!(
-            lines_of("other words", Some("no generation worker is connected.")),
+            lines_of("other words", "no generation worker is connected."),
             [LINE]
         );
-    }
-
-    #[test]
-    fn older_coordinator_gives_reason_for_waiting_in_text() {
-        let text = "generate:001 is waiting: no generation worker is connected.";
-        assert_eq!(lines_of(text, None), [LINE]);
     }
 }

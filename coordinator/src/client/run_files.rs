@@ -10,7 +10,7 @@ use roundhouse_proto::wire::v1;
 
 use self::incoming::IncomingRunDir;
 use super::transfer::{FetchError, repeat_transfer};
-use super::{ControlClient, CoordinatorConnection};
+use super::{ControlPlaneClient, CoordinatorConnection};
 use roundhouse_results::files::summary::SUMMARY_FILE;
 
 /// The maximum size of a summary.
@@ -92,7 +92,7 @@ async fn receive(
         run: run.into(),
         under: under.to_owned(),
     };
-    let mut chunks = client.call(ControlClient::fetch, request).await?;
+    let mut chunks = client.call(ControlPlaneClient::fetch, request).await?;
 
     while let Some(chunk) = chunks.message().await.map_err(|status| client.error(&status))? {
         take(chunk)?;

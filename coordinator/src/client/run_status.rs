@@ -19,7 +19,7 @@ use crate::console::messages::{crash_hint, hint, notice, retry_hint, state_text}
 
 /// The reason with which `submit --new` cancels a run.
 pub const REPLACED: &str = "replaced by --new";
-/// The reason with which `submit` cancels the run of an earlier version of a method. Clients of release 0.7 look for it.
+/// The reason with which `submit` cancels the run of an earlier version of a method. Release 0.7 stored no other sign of that.
 pub const OUTDATED: &str = "its method was edited";
 
 /// Formats the state of a run, with the reason.

@@ -52,9 +52,8 @@ pub struct SeenRun {
     pub generated_n: u64,
     /// Jobs waiting for a worker.
     pub jobs_ready_n: u64,
-    /// How many of the jobs in `jobs_ready_n` need an evaluation worker. `None` if the coordinator is too old to report
-    /// it.
-    pub evaluation_jobs_ready_n: Option<u64>,
+    /// How many of the jobs in `jobs_ready_n` need an evaluation worker.
+    pub evaluation_jobs_ready_n: u64,
     /// Jobs assigned to a worker.
     pub jobs_leased_n: u64,
     /// The token usage of all calls whose responses were used.
@@ -118,7 +117,7 @@ pub struct SeenRun {
     /// The reasons to doubt the score, if they were asked for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub caveats: Vec<SeenCaveat>,
-    /// The `--name` of the run, or `None` if the coordinator is too old to report it.
+    /// The `--name` of the run, or `None` for a deleted run.
     #[serde(skip)]
     pub subdirectory: Option<String>,
     /// The run's place in its experiment, if it has one.
@@ -139,7 +138,7 @@ pub struct RunList {
     pub more: bool,
     /// Runs that cannot be read and are skipped.
     pub damaged: Vec<SeenDamaged>,
-    /// The client as an owner of runs, if the coordinator reports that.
+    /// The client as an owner of runs, if it has a credential or a user name.
     #[serde(skip)]
     pub caller: Option<Owner>,
     /// The last status of each deleted run, if that was requested.
@@ -338,7 +337,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
     }
 }
 
-/// Returns an owner, or `None` if this release does not know its kind.
+/// Returns an owner, or `None` if the message has no kind.
 fn owner_of(owner: &v1::Owner) -> Option<Owner> {
     let kind = match owner.kind() {
         v1::OwnerKind::Unspecified => return None,
@@ -359,12 +358,12 @@ fn state_of(status: &v1::RunStatus) -> Option<RunState> {
         v1::RunState::Paused => {
             let cause = match status.pause_cause() {
                 v1::PauseCause::User => PauseCause::User,
-                v1::PauseCause::NoModel => PauseCause::NoModel,
+                // The stored status of a deleted run may lack the cause.
+                v1::PauseCause::NoModel | v1::PauseCause::Unspecified => PauseCause::NoModel,
                 v1::PauseCause::Crashes => PauseCause::Crashes,
                 v1::PauseCause::Source => PauseCause::Source,
                 v1::PauseCause::BudgetDollars => PauseCause::Budget(BudgetUnit::Dollars),
                 v1::PauseCause::BudgetTokens => PauseCause::Budget(BudgetUnit::Tokens),
-                v1::PauseCause::Unspecified => pause_cause_of_older_coordinator(status),
             };
             RunState::Paused { cause, reason }
         }
@@ -372,19 +371,6 @@ fn state_of(status: &v1::RunStatus) -> Option<RunState> {
         v1::RunState::Incomplete => RunState::Incomplete { reason },
         v1::RunState::Cancelled => RunState::Cancelled { reason },
     })
-}
-
-/// Infers what paused a run, which an older coordinator mentions only in the reason.
-fn pause_cause_of_older_coordinator(status: &v1::RunStatus) -> PauseCause {
-    if status.pause.is_some() {
-        return PauseCause::User;
-    }
-
-    match status.reason.strip_prefix("budget: ") {
-        Some(used) if used.ends_with(" tokens used") => PauseCause::Budget(BudgetUnit::Tokens),
-        Some(_) => PauseCause::Budget(BudgetUnit::Dollars),
-        None => PauseCause::NoModel,
-    }
 }
 
 /// The state of a worker.
@@ -509,7 +495,7 @@ impl TryFrom<v1::WorkerStatus> for SeenWorker {
     type Error = WireError;
     fn try_from(status: v1::WorkerStatus) -> Result<Self, WireError> {
         let fields = FieldReader::new("WorkerStatus");
-        let languages = fields.languages(status.languages, status.more_languages)?;
+        let languages: Vec<(Language, String)> = fields.each("languages", status.languages, TRAITS_MAX)?;
         let endpoints: Vec<EndpointOffer> = fields.each("endpoints", status.endpoints, TRAITS_MAX)?;
         let labels: BTreeMap<String, String> = fields.map("labels", status.labels, TRAITS_MAX)?;
         let methods: Vec<MethodId> = fields.each("methods", status.methods, TRAITS_MAX)?;
@@ -617,12 +603,11 @@ mod tests {
     use super::*;
     use crate::client::fake::status;
 
-    fn cause_of(field: v1::PauseCause, reason: &str, pause: Option<v1::Pause>) -> PauseCause {
+    fn cause_of(field: v1::PauseCause, reason: &str) -> PauseCause {
         let paused = v1::RunStatus {
             state: v1::RunState::Paused.into(),
             pause_cause: field.into(),
             reason: reason.to_owned(),
-            pause,
             ..status(1)
         };
         let Some(RunState::Paused { cause, .. }) = state_of(&paused) else {
@@ -646,33 +631,8 @@ mod tests {
             ),
         ] {
             for reason in ["other words", "budget: 149 of 100 tokens used"] {
-                assert_eq!(cause_of(field, reason, None), cause);
+                assert_eq!(cause_of(field, reason), cause);
             }
         }
-    }
-
-    #[test]
-    fn older_coordinator_names_pause_cause_in_reason() {
-        let absent = v1::PauseCause::Unspecified;
-        for (reason, cause) in [
-            (
-                "budget: $5.00 of $5.00 used",
-                PauseCause::Budget(BudgetUnit::Dollars),
-            ),
-            (
-                "budget: 149 of 100 tokens used",
-                PauseCause::Budget(BudgetUnit::Tokens),
-            ),
-            (
-                "several problems in a row failed: budget: $1",
-                PauseCause::NoModel,
-            ),
-        ] {
-            assert_eq!(cause_of(absent, reason, None), cause);
-        }
-        assert_eq!(
-            cause_of(absent, "by anna", Some(v1::Pause::default())),
-            PauseCause::User
-        );
     }
 }

@@ -54,7 +54,7 @@ impl CoordinatorConnection {
     /// Fetches a run's details. The strings in the reply are not sanitised.
     ///
     /// # Errors
-    /// Same as [`Self::snapshot`]. Fails with [`ClientError::Unknown`] if the coordinator is too old for this request.
+    /// Same as [`Self::snapshot`].
     pub async fn details(&self, request: v1::GetRunDetailsRequest) -> Result<v1::RunDetails, ClientError> {
         self.request_with_short_timeout(self.control().get_run_details(request))
             .await

@@ -1,7 +1,5 @@
 //! Reads the runs that a coordinator has stored: those under one name, and the status and specification of each.
 
-use std::path::Path;
-
 use anyhow::Context as _;
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::RunId;
@@ -39,7 +37,8 @@ impl CoordinatorConnection {
         let caller = list.caller.as_ref();
 
         list.runs.retain(|run| {
-            is_in(run, subdirectory) && caller.is_none_or(|caller| caller.continues(run.owner.as_ref()))
+            run.subdirectory.as_deref() == Some(subdirectory)
+                && caller.is_none_or(|caller| caller.continues(run.owner.as_ref()))
         });
         Ok(list)
     }
@@ -54,15 +53,5 @@ impl CoordinatorConnection {
         let mut spec: RunSpec = serde_json::from_slice(&text).with_context(reading)?;
         spec.session.reasoning_max_tokens = run.reasoning_max_tokens;
         Ok(spec)
-    }
-}
-
-fn is_in(run: &SeenRun, subdirectory: &str) -> bool {
-    match &run.subdirectory {
-        Some(name) => name == subdirectory,
-        // An older coordinator reports only the whole path.
-        None => Path::new(&run.dir)
-            .parent()
-            .is_some_and(|dir| dir.ends_with(subdirectory)),
     }
 }

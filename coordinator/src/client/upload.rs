@@ -140,14 +140,10 @@ async fn write_batch(
     mut done: impl FnMut(u64),
 ) -> Result<(), ClientError> {
     let is_short = |blob: &LoadedBlob| blob.content.len() <= CHUNK_MAX_BYTES && blob.offset == 0;
-    let (short, mut single): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_short);
+    let (short, single): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_short);
     if !short.is_empty() {
-        match write_all(client, &short).await {
-            Ok(()) => done(short.iter().map(|blob| blob.content.len() as u64).sum()),
-            // An older coordinator only accepts one blob per request.
-            Err(ClientError::Unknown { .. }) => single.extend(short),
-            Err(error) => return Err(error),
-        }
+        write_all(client, &short).await?;
+        done(short.iter().map(|blob| blob.content.len() as u64).sum());
     }
 
     let writes = single

@@ -182,11 +182,7 @@ impl AllocationExecutor {
     async fn demand(&self) -> anyhow::Result<RoleDemand> {
         let runs = self.client.runs(RunScope::Current).await?;
         let (workers, check_count) = self.client.workers_and_checks().await?;
-        demand(self.role, &runs.runs, &workers, check_count).ok_or_else(|| {
-            Diagnostic::new("the coordinator does not report which jobs are waiting")
-                .hint("use the same release for client and coordinator")
-                .into()
-        })
+        Ok(demand(self.role, &runs.runs, &workers, check_count))
     }
 
     /// Polls the coordinator's and Slurm's queues, and executes the resulting steps.

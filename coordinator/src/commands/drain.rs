@@ -12,7 +12,7 @@ use roundhouse_runtime::access::CoordinatorArgs;
 use crate::client::find::pick_worker;
 use crate::client::seen::SeenWorker;
 use crate::client::table::print_json_or;
-use crate::client::{ControlClient, CoordinatorConnection};
+use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{hint, note};
 
@@ -48,7 +48,7 @@ pub async fn run(args: &DrainArgs) -> anyhow::Result<ExitCode> {
             u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX)
         }),
     };
-    let after = SeenWorker::try_from(client.call(ControlClient::drain, request).await?)?;
+    let after = SeenWorker::try_from(client.call(ControlPlaneClient::drain, request).await?)?;
     let text = format!("{} {} {}\n", after.worker, after.name, after.states().join(", "));
     print_json_or(args.json, &after, &text)?;
 

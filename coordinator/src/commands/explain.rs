@@ -5,7 +5,7 @@ use roundhouse_proto::WorkerId;
 use roundhouse_proto::wire::{FieldReader, WireError, v1};
 use serde::Serialize;
 
-use crate::client::ControlClient;
+use crate::client::ControlPlaneClient;
 use crate::client::table::print_json_or;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::flags::run_at::RunAt;
@@ -153,7 +153,7 @@ pub async fn run(args: &ExplainArgs) -> anyhow::Result<()> {
         kind: kind.map_or_else(String::new, |kind| kind.get_name().to_owned()),
         round: selector.round.map(u64::from),
     };
-    let reply = client.call(ControlClient::explain, request).await?;
+    let reply = client.call(ControlPlaneClient::explain, request).await?;
 
     let seen = SeenJobs {
         problem: one_line(&reply.problem, NAME_CHARS_MAX),

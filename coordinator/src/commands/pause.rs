@@ -12,7 +12,7 @@ use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
 use crate::client::owner::user_name;
 use crate::client::run_status::{already_over, state};
 use crate::client::seen::SeenRun;
-use crate::client::{ControlClient, CoordinatorConnection};
+use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{hint, note, notice};
 use crate::flags::run_at::{RUN_OR_EXPERIMENT, RunAt};
@@ -68,7 +68,7 @@ async fn pause(client: &CoordinatorConnection, run: &SeenRun, args: &PauseArgs) 
         }),
     };
     Ok(SeenRun::try_from(
-        client.call(ControlClient::pause, request).await?,
+        client.call(ControlPlaneClient::pause, request).await?,
     )?)
 }
 

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 use roundhouse_proto::wire::v1;
 
-use crate::client::ControlClient;
+use crate::client::ControlPlaneClient;
 use crate::client::run_status::already_over;
 use crate::client::seen::SeenRun;
 use crate::client::table::print_json_or;
@@ -31,7 +31,7 @@ pub async fn run(args: &PriorityArgs) -> anyhow::Result<ExitCode> {
         run: before.run.into(),
         priority: args.priority.into(),
     };
-    let after = SeenRun::try_from(client.call(ControlClient::set_priority, request).await?)?;
+    let after = SeenRun::try_from(client.call(ControlPlaneClient::set_priority, request).await?)?;
 
     let text = format!("{} {}\n", after.run, after.priority);
     print_json_or(args.of.json, &after, &text)?;

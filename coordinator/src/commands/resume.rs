@@ -3,17 +3,15 @@
 use std::num::NonZeroU32;
 use std::process::ExitCode;
 
-use anyhow::bail;
 use clap::Args;
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::views::status::RunState;
-use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
 
 use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
 use crate::client::run_status::{already_over, hint_status, state};
 use crate::client::seen::SeenRun;
-use crate::client::{ControlClient, CoordinatorConnection};
+use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::exit_code::{NOTHING_TO_DO, WithHint as _, nothing_to_do, usage};
 use crate::console::messages::{note, notice, suggestion};
 use crate::execute::fleet::plan::overtaken::OvertakenRuns;
@@ -121,16 +119,7 @@ async fn resume(
         connections: or_zero(args.max_connections),
         skips_comparison: false,
     };
-    let status = client.call(ControlClient::resume, request).await?;
-
-    if args.has_new_limits() && !status.limits_changed {
-        bail!(
-            Diagnostic::new(
-                "the run keeps its rate limits, because the coordinator is too old to change them"
-            )
-            .hint("use the same release for client and coordinator")
-        );
-    }
+    let status = client.call(ControlPlaneClient::resume, request).await?;
     Ok(SeenRun::try_from(status)?)
 }
 

@@ -23,7 +23,7 @@ use crate::client::listing::RunScope;
 use crate::client::run_status::{damaged_lines, runs_table};
 use crate::client::seen::RunList;
 use crate::client::table::{print, print_json, print_json_or};
-use crate::client::{ControlClient, CoordinatorConnection};
+use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{self, note};
 
@@ -175,7 +175,7 @@ async fn delete(client: &CoordinatorConnection, run: RunId, args: &DeleteArgs) -
         force: args.force,
         with_results: args.with_results,
     };
-    let reply = client.call(ControlClient::delete_run, request).await?;
+    let reply = client.call(ControlPlaneClient::delete_run, request).await?;
     Ok(directory_suffix(&reply.dir, reply.results_removed))
 }
 

@@ -230,7 +230,7 @@ async fn find_newest<'c>(
     seen: &'c [CoordinatorSnapshot],
     asked: &str,
 ) -> anyhow::Result<(&'c CoordinatorSnapshot, SeenRun)> {
-    // An older coordinator lists only its newest runs, but finds the others by their full ids.
+    // A snapshot lacks the oldest finished runs.
     if let [only] = seen
         && only.list.more
     {

@@ -8,7 +8,7 @@ use roundhouse_runtime::access::CoordinatorArgs;
 use crate::client::find::pick_worker;
 use crate::client::seen::{SeenEndpoint, SeenWorker};
 use crate::client::table::{print, print_json, table};
-use crate::client::{ControlClient, CoordinatorConnection};
+use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::messages::{hint, note};
 
 /// Arguments of `coordinator workers`.
@@ -49,7 +49,7 @@ async fn remove(args: &RemoveArgs) -> anyhow::Result<()> {
     let request = v1::RemoveWorkerRequest {
         worker: worker.worker.into(),
     };
-    let reply = client.call(ControlClient::remove_worker, request).await?;
+    let reply = client.call(ControlPlaneClient::remove_worker, request).await?;
 
     let jobs = counted(reply.jobs_n, "job");
     print(&format!(

@@ -25,7 +25,7 @@ enum CrashCause {
     DebuggerQuit,
     /// The method has reached a breakpoint without a terminal.
     NoDebugger,
-    /// It has read a part of the problem that an older release does not provide.
+    /// It has read a part of the problem that a run of an older release lacks.
     MissingPart,
     Other,
 }
@@ -71,10 +71,9 @@ impl SampleCrash {
 
         match (self.cause, run.debugger) {
             (CrashCause::DebuggerQuit, _) => hint_retry(run),
-            (CrashCause::MissingPart, _) => hint!(
-                "a run, a coordinator or a worker of release 0.7 has only the problem's `statement`; upgrade all of \
-                 them, and start a new run"
-            ),
+            (CrashCause::MissingPart, _) => {
+                hint!("a run that began with release 0.7 has only the problem's `statement`; start a new run")
+            }
             (CrashCause::NoDebugger, Some(command)) => {
                 hint!("to use the debugger, run that sample alone in a terminal: `{command}`");
             }

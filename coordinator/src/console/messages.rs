@@ -335,8 +335,7 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
             "fix the cause, then resume the run with `{resume}`; for another model, a changed method or other settings, \
              start a new run"
         ),
-        // Local workers are from the same release as the coordinator, and the toolchain was found before the run
-        // started.
+        // The toolchain was found before the run started.
         StallReason::NoSessions { language } | StallReason::NoInterpreter { language }
             if *language != Language::Python3 =>
         {
@@ -347,7 +346,7 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
         StallReason::NoSessions { .. } | StallReason::NoInterpreter { .. } => {
             format!("press Ctrl-C, then choose an installed interpreter: `{resume} --python PATH`")
         }
-        StallReason::NoFeature { .. } | StallReason::NoArguments => {
+        StallReason::NoArguments => {
             format!("press Ctrl-C, then resume with `{resume}`")
         }
         StallReason::NoMethod { .. } => {

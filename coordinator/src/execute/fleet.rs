@@ -32,13 +32,12 @@ use super::tally::Tally;
 use crate::client::CoordinatorConnection;
 use crate::client::stored_runs::SubmitOutput;
 use crate::client::table::{print, print_json_or};
-use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::language;
 use crate::console::messages::{note, notice, suggestion};
 use crate::console::verbosity;
 use crate::plan::Action;
 use crate::problem_cache::ProblemCache;
-use crate::request::{FleetOutput, FleetRequest, Reuse, RunRequest};
+use crate::request::{FleetOutput, FleetRequest, Reuse};
 
 /// Submits the runs of `request`, or finds them again, and follows them if it asks for that.
 ///
@@ -50,8 +49,6 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
         language::apply(request.runs.first().and_then(|run| run.options.lang));
     }
 
-    let drives_comparisons = check_coordinator(client, request).await?;
-
     let cache = &ProblemCache::default();
     let plan = RunPreparer::new(client, request, cache).await?.plan()?;
     if request.output == FleetOutput::Estimate {
@@ -60,7 +57,7 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     }
 
     let submitter = Submitter::new(client, request, &plan.runs).await?;
-    let is_handed_over = drives_comparisons && !plan.baselines.is_empty();
+    let is_handed_over = !plan.baselines.is_empty();
     let waits = request.output == FleetOutput::Follow;
     if !request.is_experiment {
         submit_single_run(submitter, plan).await
@@ -194,32 +191,10 @@ async fn print_ending(
 /// Prints the warnings that show only once the runs have read their files, and that are no caveats.
 async fn review_files(client: &CoordinatorConnection, runs: &[PlannedFleetRun]) {
     for run in runs {
-        // This fails for a run that has not started, and on an older coordinator. Neither knows any file.
+        // This fails for a run that has not started, which knows no file.
         let own = run.request.options.method.file();
         let _ = method_copies::review_afterwards(client, &run.setup.built.spec, &run.step, own).await;
     }
-}
-
-/// Checks, before anything is paid for, that a comparison can get later stages if it may need them. Returns whether the
-/// coordinator drives it.
-async fn check_coordinator(client: &CoordinatorConnection, request: &FleetRequest) -> anyhow::Result<bool> {
-    if !request.is_comparison() {
-        return Ok(false);
-    }
-
-    let coordinator = client.abilities().await?;
-    if !coordinator.drives_comparisons && request.runs.iter().any(RunRequest::has_auto_baseline) {
-        if !coordinator.combines_samples {
-            return Err(usage("`--baseline-samples auto` needs a newer coordinator")
-                .hint("upgrade the coordinator, or give a number of samples"));
-        }
-        if matches!(request.output, FleetOutput::Text | FleetOutput::Json) {
-            notice!(
-                "this coordinator is of an older release, so without `--wait` the baseline gets only its first stage"
-            );
-        }
-    }
-    Ok(coordinator.drives_comparisons)
 }
 
 /// Prints what the command would do without `--dry-run`.

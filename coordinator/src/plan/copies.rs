@@ -21,7 +21,7 @@ pub struct MethodCopies {
     pub runs: BTreeMap<RunId, RecordedRun>,
     /// The files that the coordinator's runs show the method to both read and write.
     pub own_files: BTreeSet<String>,
-    /// Stands for the source that the workers have now. An older coordinator gives none.
+    /// Stands for the source that the workers have now.
     pub source_ticket: Option<Digest>,
 }
 

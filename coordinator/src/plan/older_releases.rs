@@ -33,8 +33,6 @@ pub struct OlderRuns<'a> {
     pub reuse: Reuse,
     /// What the wanted run is for.
     pub purpose: RunPurpose,
-    /// Whether the coordinator or a generation worker is too old to raise a token limit.
-    pub has_older_fleet: bool,
 }
 
 impl OlderRuns<'_> {

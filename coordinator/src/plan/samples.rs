@@ -175,7 +175,7 @@ pub(super) fn find_sources<'a>(
     });
 
     if scope == ReuseScope::WholeRuns {
-        // An older coordinator refuses a source that waits for another.
+        // With a single source, a run that only waits for another would be a detour.
         offers.retain(|offer| offer.candidate.run.sources.is_empty() || offer.candidate.answers() > 0);
         offers.truncate(1);
     }

@@ -303,7 +303,6 @@ fn experiment_keeps_its_extraction() {
         ("new", InheritanceScope::SameRun, &stored, &[], current.0),
     ] {
         let older = OlderRuns {
-            has_older_fleet: false,
             stored,
             replaced,
             read_blob: &|_, _| None,

@@ -23,8 +23,7 @@ use crate::spec::endpoints::conversation_api;
 
 /// The name of the file in the run's data directory.
 const FILE: &str = "model-servers.json";
-/// The latest version of the file format. Version 2 adds the API field, and is used only if the API is not `chat`. Version 3
-/// adds the variable with headers, and is used only if a server has one.
+/// The version of the file format. Version 1 lacks the API, and version 2 the variable with headers.
 const VERSION: u32 = 3;
 
 /// The model servers of a run. Empty for an offline model.
@@ -77,15 +76,10 @@ impl ModelServers {
             }
         }
 
-        let is_chat = self.0.iter().all(|server| server.api == ApiFormat::Chat);
-        let has_headers = self.0.iter().any(|server| server.headers.is_some());
-        let version = match (has_headers, is_chat) {
-            (false, true) => 1,
-            (false, false) => 2,
-            (true, _) => VERSION,
+        let stored = ServersFile {
+            version: VERSION,
+            servers,
         };
-        let stored = ServersFile { version, servers };
-
         let text = serde_json::to_string_pretty(&stored).context("encode the model's servers")?;
         let path = data_dir.join(FILE);
         private_file::write(&path, &(text + "\n")).with_context(|| format!("write `{}`", path.display()))
@@ -344,9 +338,6 @@ mod tests {
         }]);
         let dir = tempfile::tempdir().unwrap();
         stored.store(dir.path()).unwrap();
-        // A release that only supports version 1 would wrongly use the chat completions API.
-        let text = std::fs::read_to_string(dir.path().join(FILE)).unwrap();
-        assert!(text.contains("\"version\": 2"), "{text}");
         let stored = ModelServers::read(dir.path()).unwrap();
         let args = TestCli::try_parse_from(["run", "--base-url", "http://there/v1"])
             .unwrap()

@@ -9,7 +9,7 @@
 //! registry file. A deletion that was interrupted by a crash is completed on the next startup. An unreadable run is set
 //! aside (skipped but left untouched), and the reason is recorded.
 //!
-//! What a deleted run has used stays in `DATA/runs/SPEC.usage`, which older releases ignore. The file is named by the digest
+//! What a deleted run has used stays in `DATA/runs/SPEC.usage`. The file is named by the digest
 //! of the specification, because a later run may have the same id.
 //!
 //! With a store in PostgreSQL, each change goes there first, and the files are a cache.

@@ -27,6 +27,7 @@ use tonic::{Request, Status};
 
 use self::connector::FailoverConnector;
 use crate::address::{AddressList, CoordinatorAddress, DEFAULT_ADDRESS};
+use crate::protocol;
 
 pub use self::credential::{
     Credential, CredentialRole, ParseCredentialError, ParseCredentialRoleError, SECRET_BYTES,
@@ -469,7 +470,7 @@ enum CredentialSource {
     InAccessFile(PathBuf),
 }
 
-/// An interceptor that adds the credential, if any, to every request. Clones share the credential.
+/// An interceptor that adds the protocol number and the credential, if any, to every request. Clones share the credential.
 #[derive(Clone, Default)]
 pub struct BearerInterceptor {
     value: Arc<RwLock<Option<MetadataValue<Ascii>>>>,
@@ -478,6 +479,8 @@ pub struct BearerInterceptor {
 
 impl Interceptor for BearerInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        protocol::add_headers(request.metadata_mut());
+
         let value = self.value.read();
         if let Some(value) = &*value {
             request.metadata_mut().insert("authorization", value.clone());

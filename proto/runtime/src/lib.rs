@@ -15,6 +15,7 @@ pub mod http_server;
 pub mod log;
 pub mod monitoring;
 pub mod open_files;
+pub mod protocol;
 pub mod rpc;
 
 // The generated stubs find their messages in `crate::wire`.

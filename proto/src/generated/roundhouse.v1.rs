@@ -81,10 +81,10 @@ pub struct Audit {
     /// The number of rerun cases whose result differed.
     #[prost(uint64, tag = "2")]
     pub mismatched: u64,
-    /// Programs that passed a case whose checker accepts an empty output too; 0 from an older worker.
+    /// Programs that passed a case whose checker accepts an empty output too.
     #[prost(uint64, tag = "3")]
     pub empty_accepted: u64,
-    /// Programs that passed a case whose interactor wrote an output file that no checker read; 0 from an older worker.
+    /// Programs that passed a case whose interactor wrote an output file that no checker read.
     #[prost(uint64, tag = "4")]
     pub output_unchecked: u64,
 }
@@ -241,7 +241,7 @@ pub enum Language {
     Unspecified = 0,
     /// Python 3.
     Python3 = 1,
-    /// C++. Older releases support only Python 3, and reject this value and all later ones.
+    /// C++.
     Cpp = 2,
     /// C.
     C = 3,
@@ -448,7 +448,7 @@ pub struct Sampling {
     /// The maximum number of tokens in one answer.
     #[prost(uint64, tag = "3")]
     pub max_tokens: u64,
-    /// Requests omit the temperature, and `temperature` is 0. Requires a worker with the feature `omitted-sampling`.
+    /// Requests omit the temperature, and `temperature` is 0.
     #[prost(bool, tag = "4")]
     pub omits_temperature: bool,
     /// Like `omits_temperature`, but for `top_p`.
@@ -503,36 +503,32 @@ pub struct SessionSettings {
     /// With LANGUAGE_CUSTOM: the language's name and file extension, such as `perl.pl`.
     #[prost(string, tag = "15")]
     pub custom_language: ::prost::alloc::string::String,
-    /// When a call is repeated; unset means doubling, which is also what an older worker does.
+    /// When a call is repeated; unset means doubling.
     #[prost(enumeration = "RepeatRules", optional, tag = "16")]
     pub repeat_rules: ::core::option::Option<i32>,
-    /// Present if the model is a base model. Only for a worker with the feature `completion`.
+    /// Present if the model is a base model.
     #[prost(message, optional, tag = "17")]
     pub completion: ::core::option::Option<Completion>,
-    /// Which part of an answer is judged; unset means the usual rule. Other rules require a worker with the feature
-    /// `extraction`.
+    /// Which part of an answer is judged; unset means the usual rule.
     #[prost(enumeration = "ExtractionRule", optional, tag = "18")]
     pub extraction: ::core::option::Option<i32>,
     /// Present if an executable generates the programs; `method` is then `direct`. Only for a worker that lists the method.
     #[prost(message, optional, tag = "19")]
     pub external: ::core::option::Option<ExternalMethod>,
-    /// The version of the code that finds the program in an answer; unset means 2. A worker that lacks this version uses
-    /// its newest one.
+    /// The version of the code that finds the program in an answer; unset means 2.
     #[prost(uint32, optional, tag = "20")]
     pub extraction_version: ::core::option::Option<u32>,
-    /// Whether requests turn off the sampling rules that some servers apply by default. Older workers ignore this.
+    /// Whether requests turn off the sampling rules that some servers apply by default.
     #[prost(bool, tag = "21")]
     pub neutral_sampling: bool,
-    /// Present if the model continues a reply that has been begun for it. Only for a worker with the feature `protocols`.
+    /// Present if the model continues a reply that has been begun for it.
     #[prost(message, optional, tag = "22")]
     pub prefill: ::core::option::Option<Prefill>,
-    /// Whether each statement is a program with `<FILL_IN_THIS_GAP>` in the place of the answer. Only for a worker with the
-    /// feature `infilling`.
+    /// Whether each statement is a program with `<FILL_IN_THIS_GAP>` in the place of the answer.
     #[prost(bool, tag = "23")]
     pub has_gaps: bool,
     /// The token limit for a model that reasons, if the user has chosen none. It replaces the 32,768 tokens of
-    /// REPEAT_RULES_DEFAULT_LIMIT, for every kind of method. A higher value than that is only for a worker with the feature
-    /// `long-reasoning`.
+    /// REPEAT_RULES_DEFAULT_LIMIT, for every kind of method.
     #[prost(uint32, optional, tag = "30")]
     pub reasoning_max_tokens: ::core::option::Option<u32>,
 }
@@ -603,8 +599,7 @@ pub struct SpeakerModel {
 /// An event in a session. Each event is stored before the next model call starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionEvent {
-    /// The process of an external method has ended. `event` then says that no calls are in flight, which is all that an
-    /// older reader learns.
+    /// The process of an external method has ended. `event` then says that no calls are in flight.
     #[prost(message, optional, tag = "6")]
     pub method_ended: ::core::option::Option<MethodEnding>,
     /// What happened.
@@ -741,7 +736,7 @@ pub struct TestRequest {
     /// The number of cases.
     #[prost(uint64, tag = "4")]
     pub cases_n: u64,
-    /// Whether an external method wants the whole outputs. An older coordinator ignores this field.
+    /// Whether an external method wants the whole outputs.
     #[prost(bool, tag = "5")]
     pub full_output: bool,
 }
@@ -1131,7 +1126,7 @@ pub enum ExtractionRule {
     Definitions = 3,
     /// The text between `\[ANSWER\]` and `\[/ANSWER\]`.
     Tagged = 4,
-    /// The imports and definitions, without the problem statement's code. Only for a worker with the feature `protocols`.
+    /// The imports and definitions, without the problem statement's code.
     Standalone = 5,
 }
 impl ExtractionRule {
@@ -1219,7 +1214,7 @@ pub struct ModelQuestion {
     /// Whether the model is a base model.
     #[prost(bool, tag = "5")]
     pub is_completion: bool,
-    /// Whether the question is if the model reasons, and not which one it is. An older worker ignores this.
+    /// Whether the question is if the model reasons, and not which one it is.
     #[prost(bool, tag = "6")]
     pub is_about_reasoning: bool,
 }
@@ -1425,8 +1420,7 @@ pub struct GenerateWork {
     #[prost(message, optional, tag = "15")]
     pub completion: ::core::option::Option<CompletionPrompt>,
     /// Set for a joined task, which has no `entry_point` and whose program is combined with each case into one source
-    /// file. The value is the number of braces that the program leaves open for the case to close, at most 255. Requires a
-    /// worker with the feature `extraction`.
+    /// file. The value is the number of braces that the program leaves open for the case to close, at most 255.
     #[prost(uint32, optional, tag = "16")]
     pub joined_open_braces: ::core::option::Option<u32>,
     /// Whether the files that an external method reads are recorded. Only a local run sets this and the next field.
@@ -1450,7 +1444,7 @@ pub struct GenerateWork {
     /// What the session's next call had used up when the session gave up its slot.
     #[prost(message, optional, tag = "46")]
     pub failed_tries: ::core::option::Option<FailedTries>,
-    /// Set if the run has stored them. Templates that read them require a worker with the feature `problem-parts`.
+    /// Set if the run has stored them.
     #[prost(message, optional, tag = "47")]
     pub parts: ::core::option::Option<ProblemParts>,
 }
@@ -1594,20 +1588,17 @@ pub struct EvaluateWork {
     /// With LANGUAGE_CUSTOM: the language's name and file extension, such as `perl.pl`.
     #[prost(string, tag = "12")]
     pub custom_language: ::prost::alloc::string::String,
-    /// With `entry_point`: digest of the harness, UTF-8 Python source that runs before the program. An older worker would
-    /// ignore this field, so it is sent only to workers with `Hello.runs_harnesses`.
+    /// With `entry_point`: digest of the harness, UTF-8 Python source that runs before the program.
     #[prost(bytes = "bytes", optional, tag = "13")]
     pub harness: ::core::option::Option<::prost::bytes::Bytes>,
-    /// With `entry_point`: whether the cases run in a separate process from the program. An older worker would ignore this
-    /// field, so it is sent only to workers with `Hello.separates_tests`.
+    /// With `entry_point`: whether the cases run in a separate process from the program.
     #[prost(bool, tag = "14")]
     pub separate: bool,
     /// Set for a joined task, which has no `entry_point` and whose program is combined with each case into one source
-    /// file. The value is the number of braces that the program leaves open for the case to close, at most 255. Requires a
-    /// worker with the feature `joined-tasks`.
+    /// file. The value is the number of braces that the program leaves open for the case to close, at most 255.
     #[prost(uint32, optional, tag = "15")]
     pub joined_open_braces: ::core::option::Option<u32>,
-    /// Whether to keep the first 8 MiB of all outputs together. An older worker applies `output_chars` instead.
+    /// Whether to keep the first 8 MiB of all outputs together.
     #[prost(bool, tag = "16")]
     pub full_output: bool,
 }
@@ -1711,13 +1702,13 @@ pub mod worker_msg {
 /// The identity and capabilities of a joining worker.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Hello {
-    /// The oldest wire version that the worker supports, from 1.
+    /// The worker's protocol number. The coordinator refuses any other than its own.
     #[prost(uint64, tag = "1")]
     pub protocol_min: u64,
-    /// The newest wire version that the worker supports.
+    /// The same number again.
     #[prost(uint64, tag = "2")]
     pub protocol_max: u64,
-    /// The worker's version, for display; at most 256 bytes.
+    /// The worker's release, for display; at most 256 bytes.
     #[prost(string, tag = "3")]
     pub build: ::prost::alloc::string::String,
     /// The worker id, 16 bytes, stable across restarts.
@@ -1729,8 +1720,7 @@ pub struct Hello {
     /// The number of slots by role. Each role appears at most once.
     #[prost(message, repeated, tag = "6")]
     pub slots: ::prost::alloc::vec::Vec<RoleSlots>,
-    /// The languages that the worker can judge. Lists only Python 3, because older coordinators reject any other language
-    /// here.
+    /// The languages that the worker can judge.
     #[prost(message, repeated, tag = "7")]
     pub languages: ::prost::alloc::vec::Vec<InstalledLanguage>,
     /// The worker's isolation level; unset if it runs no programs.
@@ -1755,16 +1745,10 @@ pub struct Hello {
     #[prost(bytes = "bytes", repeated, tag = "15")]
     pub test_sets: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// The id of this worker process, 16 random bytes. While another process with the same worker id is connected and
-    /// responsive, the coordinator tells this one to retry later. A worker that omits the field replaces the connected
-    /// process. An older coordinator ignores the field and always lets the newcomer replace the connected process.
-    #[prost(bytes = "bytes", optional, tag = "16")]
-    pub process: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Additional languages that the worker can judge. Readers skip unknown languages. An older coordinator ignores this
-    /// field and never sends programs in these languages.
-    #[prost(message, repeated, tag = "17")]
-    pub more_languages: ::prost::alloc::vec::Vec<InstalledLanguage>,
-    /// The languages besides Python 3 in which the worker's sessions can request programs. Empty from an older worker,
-    /// which refuses such sessions. Readers skip unknown languages.
+    /// responsive, the coordinator tells this one to retry later.
+    #[prost(bytes = "bytes", tag = "16")]
+    pub process: ::prost::bytes::Bytes,
+    /// The languages besides Python 3 in which the worker's sessions can request programs.
     #[prost(enumeration = "Language", repeated, tag = "18")]
     pub session_languages: ::prost::alloc::vec::Vec<i32>,
     /// Like `session_languages`, but for user-defined languages, each with its file extension, such as `perl.pl`.
@@ -1772,28 +1756,11 @@ pub struct Hello {
     pub custom_session_languages: ::prost::alloc::vec::Vec<
         ::prost::alloc::string::String,
     >,
-    /// Whether the worker can judge with an interactor; false from an older worker, which refuses such a job.
-    #[prost(bool, tag = "20")]
-    pub runs_interactors: bool,
-    /// Whether the worker can run a checker after an interactor; false from an older worker, which refuses such a job.
-    #[prost(bool, tag = "21")]
-    pub runs_checked_interactors: bool,
-    /// Whether the worker runs the harness of a function task; false from an older worker, which must not get such a job.
-    #[prost(bool, tag = "22")]
-    pub runs_harnesses: bool,
-    /// Whether the worker can run a function's tests in a separate process from the program; false from an older worker,
-    /// which must not get such a job.
-    #[prost(bool, tag = "23")]
-    pub separates_tests: bool,
-    /// The worker's additional features, at most 64: `omitted-sampling`, `system-message`, `completion`, `extraction`,
-    /// `joined-tasks`. A job that needs a feature is assigned only to a worker that lists it. Readers skip unknown features.
-    #[prost(string, repeated, tag = "24")]
-    pub features: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The external methods that the worker's operator has installed, at most 64.
     #[prost(message, repeated, tag = "25")]
     pub methods: ::prost::alloc::vec::Vec<MethodId>,
-    /// The numbers of the CPUs on which the worker may run, at most 4096. If the list is empty, as from an older worker, the
-    /// coordinator assumes that the worker shares its cores with all workers on its host. An older coordinator always does.
+    /// The numbers of the CPUs on which the worker may run, at most 4096. If the list is empty, the coordinator assumes
+    /// that the worker shares its cores with all workers on its host.
     #[prost(uint64, repeated, tag = "26")]
     pub cpus: ::prost::alloc::vec::Vec<u64>,
     /// The CPU quotas of the control groups that contain the worker, at most 64. Each group appears at most once.
@@ -1802,8 +1769,8 @@ pub struct Hello {
     /// Whether runs may pass arguments to the worker's external methods.
     #[prost(bool, tag = "28")]
     pub allows_method_arguments: bool,
-    /// The installed Python modules that programs can import, sorted, one on each line. Unset if the worker judges nothing, belongs
-    /// to a local run, or is of an older release.
+    /// The installed Python modules that programs can import, sorted, one on each line. Unset if the worker judges nothing, or
+    /// belongs to a local run.
     #[prost(string, optional, tag = "29")]
     pub libraries: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -1826,15 +1793,14 @@ pub struct EndpointOffer {
     /// Why the worker has stopped calling the endpoint, at most 4 KiB; unset while the endpoint is in use.
     #[prost(string, optional, tag = "2")]
     pub benched: ::core::option::Option<::prost::alloc::string::String>,
-    /// A hash that is equal among the workers that call the same server. Only a worker that sets it gets a Probe. Clients
-    /// never see it.
+    /// A hash that is equal among the workers that call the same server. Clients never see it.
     #[prost(fixed64, optional, tag = "3")]
     pub server: ::core::option::Option<u64>,
     /// For a server of `--serve`, a hash of its command and checkpoint. For another server on the loopback, a hash of its
     /// address and its host's name. Clients never see it.
     #[prost(fixed64, optional, tag = "4")]
     pub command: ::core::option::Option<u64>,
-    /// Whether the worker sends a key, so that calls may cost money; false from an older worker. Clients never see it.
+    /// Whether the worker sends a key, so that calls may cost money. Clients never see it.
     #[prost(bool, tag = "5")]
     pub has_key: bool,
 }
@@ -1881,7 +1847,7 @@ pub struct Inventory {
     #[prost(message, repeated, tag = "2")]
     pub spooled: ::prost::alloc::vec::Vec<RunningLease>,
     /// The worker accepts no new jobs and exits once it is idle. It reports this immediately, and never reverts it on the
-    /// same link. An older coordinator ignores the field and keeps assigning jobs, which the worker returns.
+    /// same link.
     #[prost(bool, tag = "3")]
     pub is_leaving: bool,
 }
@@ -2036,9 +2002,9 @@ pub struct CallWanted {
     /// Whether the call was already permitted on an earlier link.
     #[prost(bool, tag = "5")]
     pub has_begun: bool,
-    /// The call's limit on the tokens of its answer; unset from an older worker.
-    #[prost(uint32, optional, tag = "6")]
-    pub max_tokens: ::core::option::Option<u32>,
+    /// The call's limit on the tokens of its answer.
+    #[prost(uint32, tag = "6")]
+    pub max_tokens: u32,
 }
 /// An attempt at a call has ended or has been abandoned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2058,11 +2024,11 @@ pub struct CallEnded {
     /// Why the call is broken; at most 4 KiB.
     #[prost(string, optional, tag = "5")]
     pub error: ::core::option::Option<::prost::alloc::string::String>,
-    /// How the tokens of the answer arrived; unset unless an answer has begun. Older workers set it only for a whole one.
+    /// How the tokens of the answer arrived; unset unless an answer has begun.
     #[prost(enumeration = "OutputVisibility", optional, tag = "6")]
     pub visibility: ::core::option::Option<i32>,
     /// The tokens of the answer alone. If `tokens` is unset, this is an estimate for the part that arrived before the
-    /// answer broke off. Unset if nothing arrived, and from an older worker.
+    /// answer broke off. Unset if nothing arrived.
     #[prost(uint64, optional, tag = "7")]
     pub answer_tokens: ::core::option::Option<u64>,
     /// Set if the call will be tried again, and a CallRefused with this number makes the worker hand its session back.
@@ -2091,7 +2057,7 @@ pub struct CallProgress {
     /// Hidden if the answer may be growing unseen at the moment, and shown if the model streams its reasoning.
     #[prost(enumeration = "OutputVisibility", tag = "4")]
     pub visibility: i32,
-    /// The estimated tokens of the answer so far; 0 from an older worker.
+    /// The estimated tokens of the answer so far.
     #[prost(uint64, tag = "5")]
     pub answer_tokens: u64,
 }
@@ -2122,7 +2088,7 @@ pub struct Nack {
     #[prost(bool, tag = "4")]
     pub outage: bool,
     /// For an outage, the API that the model needs instead of the one that was called, as a value of `--api`. Unset if
-    /// there is none, and from an older worker. Readers ignore a value that they do not know.
+    /// there is none.
     #[prost(string, optional, tag = "5")]
     pub needed_api: ::core::option::Option<::prost::alloc::string::String>,
     /// The file in which the worker's copy of the method differs from `GenerateWork.source`; at most 4 KiB.
@@ -2161,7 +2127,7 @@ pub mod coord_msg {
         /// The worker is admitted.
         #[prost(message, tag = "1")]
         Welcome(super::Welcome),
-        /// The worker is rejected.
+        /// A coordinator up to release 0.9 refuses the worker.
         #[prost(message, tag = "2")]
         Reject(super::Reject),
         /// Newly assigned jobs.
@@ -2209,7 +2175,7 @@ pub mod coord_msg {
         /// Close a call in flight.
         #[prost(message, tag = "18")]
         Abandon(super::Abandon),
-        /// Answer a client's question. Only for a worker with the feature `checks`.
+        /// Answer a client's question.
         #[prost(message, tag = "19")]
         Check(super::Check),
     }
@@ -2227,26 +2193,16 @@ pub struct Welcome {
     #[prost(uint64, tag = "3")]
     pub ping_ms: u64,
     /// The id of the coordinator's data directory, 16 bytes, stable across restarts and address changes. A worker never
-    /// sends its unacknowledged messages to a different coordinator. An older coordinator omits the id and is identified
-    /// by its address. An older worker identifies every coordinator by its address.
-    #[prost(bytes = "bytes", optional, tag = "4")]
-    pub coordinator: ::core::option::Option<::prost::bytes::Bytes>,
-    /// Whether the coordinator understands CallsProgressed and Probed.
-    #[prost(bool, tag = "5")]
-    pub watches_calls: bool,
+    /// sends its unacknowledged messages to a different coordinator.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub coordinator: ::prost::bytes::Bytes,
 }
-/// The worker is rejected.
+/// How a coordinator up to release 0.9 refuses a worker of another protocol. Later ones fail the request instead.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Reject {
-    /// The reason and a suggested fix; at most 4 KiB.
+    /// The reason, which names both releases; at most 4 KiB.
     #[prost(string, tag = "1")]
     pub reason: ::prost::alloc::string::String,
-    /// The oldest wire version that the coordinator accepts, from 1.
-    #[prost(uint64, tag = "2")]
-    pub protocol_min: u64,
-    /// The newest wire version that the coordinator accepts.
-    #[prost(uint64, tag = "3")]
-    pub protocol_max: u64,
 }
 /// Newly assigned jobs.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2397,7 +2353,6 @@ pub struct Restarting {
     #[prost(uint64, tag = "1")]
     pub retry_after_ms: u64,
     /// Why the worker is not admitted yet, with a suggested fix; at most 4 KiB. Unset if the coordinator is going down.
-    /// Sent only to workers that set `Hello.process`. A worker that ignores this field still reconnects.
     #[prost(string, optional, tag = "2")]
     pub reason: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -2408,7 +2363,7 @@ pub struct Pong {
     #[prost(uint64, tag = "1")]
     pub seq: u64,
     /// The worker's endpoints whose servers have just sent tokens to other callers; at most 64. A paused answer keeps
-    /// waiting there. An older coordinator lists none.
+    /// waiting there.
     #[prost(string, repeated, tag = "40")]
     pub active_endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -2548,33 +2503,12 @@ pub struct ResolveRunReply {
     /// The number of runs that share the run's budget, including itself; 0 unless it is part of an experiment.
     #[prost(uint64, tag = "3")]
     pub budget_runs_n: u64,
-    /// The most memory that the coordinator could give a new run, in bytes; unset from an older coordinator.
-    #[prost(uint64, optional, tag = "4")]
-    pub memory_bytes: ::core::option::Option<u64>,
-    /// Whether a run may take only some of its samples from other runs; false from an older coordinator.
-    #[prost(bool, tag = "5")]
-    pub combines_samples: bool,
-    /// What counts against the run's shared budget, in millionths of a dollar; 0 from an older coordinator.
+    /// The most memory that the coordinator could give a new run, in bytes.
+    #[prost(uint64, tag = "4")]
+    pub memory_bytes: u64,
+    /// What counts against the run's shared budget, in millionths of a dollar.
     #[prost(uint64, tag = "6")]
     pub budget_spent_micros: u64,
-    /// Whether the coordinator implements CheckWorkers, InspectRun and NoteRepeat, and accepts the version of a method.
-    #[prost(bool, tag = "7")]
-    pub checks_workers: bool,
-    /// Whether the coordinator implements SubmitComparison and GetComparison, and accepts held runs.
-    #[prost(bool, tag = "8")]
-    pub drives_comparisons: bool,
-    /// Whether the coordinator and all connected generation workers obey `reasoning_max_tokens`.
-    #[prost(bool, tag = "30")]
-    pub allows_long_reasoning: bool,
-    /// Whether the coordinator accepts the `parts` of a run's problems, and the `flag` of a departure.
-    #[prost(bool, tag = "40")]
-    pub accepts_problem_parts: bool,
-    /// Whether the coordinator accepts the `variant_with_checkers` of a run's benchmark.
-    #[prost(bool, tag = "41")]
-    pub accepts_variant_with_checkers: bool,
-    /// Whether the coordinator accepts a run's `may_bound_reasoning`.
-    #[prost(bool, tag = "50")]
-    pub bounds_reasoning: bool,
     /// The tokens that deleted runs have taken from the run's shared budget.
     #[prost(uint64, tag = "31")]
     pub deleted_tokens: u64,
@@ -2636,7 +2570,7 @@ pub struct ListRunsRequest {
     /// Whether to include `deleted` in the reply.
     #[prost(bool, tag = "5")]
     pub with_deleted: bool,
-    /// Whether to include the caveats of runs and of their comparisons. An older coordinator ignores this.
+    /// Whether to include the caveats of runs and of their comparisons.
     #[prost(bool, tag = "6")]
     pub with_caveats: bool,
 }
@@ -2659,13 +2593,13 @@ pub struct ListRunsReply {
     /// Whether there are older runs.
     #[prost(bool, tag = "2")]
     pub more: bool,
-    /// Where the next page begins; unset on the last page, and from an older coordinator.
+    /// Where the next page begins; unset on the last page.
     #[prost(message, optional, tag = "3")]
     pub next: ::core::option::Option<RunCursor>,
-    /// The caller as an owner; unset if it has neither a credential nor a user name, and from an older coordinator.
+    /// The caller as an owner; unset if it has neither a credential nor a user name.
     #[prost(message, optional, tag = "4")]
     pub caller: ::core::option::Option<Owner>,
-    /// The last status of each deleted run; only on the first page, and empty from an older coordinator.
+    /// The last status of each deleted run; only on the first page.
     #[prost(message, repeated, tag = "5")]
     pub deleted: ::prost::alloc::vec::Vec<RunStatus>,
     /// Unreadable runs, which the coordinator leaves untouched; at most 1024, and only on the first page.
@@ -2692,7 +2626,7 @@ pub struct GetRunRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub run: ::prost::bytes::Bytes,
 }
-/// The status of a run.
+/// The status of a run. A coordinator stores it for each deleted run, so its fields keep their numbers.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunStatus {
     /// The run id, 16 bytes.
@@ -2764,10 +2698,10 @@ pub struct RunStatus {
     /// Reasons why the run is not progressing, each with a suggested command and at most 4 KiB long.
     #[prost(string, repeated, tag = "23")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Why calls or queued jobs wait although nothing is wrong; each at most 4 KiB. Empty from an older coordinator.
+    /// Why calls or queued jobs wait although nothing is wrong; each at most 4 KiB.
     #[prost(string, repeated, tag = "60")]
     pub waits: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// When the run was submitted, in seconds since 1970-01-01 UTC; 0 if the coordinator does not report it.
+    /// When the run was submitted, in seconds since 1970-01-01 UTC.
     #[prost(int64, tag = "40")]
     pub started_unix_s: i64,
     /// Why files in the run directory currently cannot be written, at most 4 KiB; empty if writes succeed. Failed writes
@@ -2786,12 +2720,13 @@ pub struct RunStatus {
     /// Digest of the run's JSON specification.
     #[prost(bytes = "bytes", tag = "26")]
     pub spec: ::prost::bytes::Bytes,
-    /// The value of this session setting that is in force. Unlike the specification, it is unset if older workers began the run.
+    /// The value of this session setting that is in force. Unlike in the specification, it is unset if the run has the
+    /// token limits of release 0.7.
     #[prost(uint32, optional, tag = "110")]
     pub reasoning_max_tokens: ::core::option::Option<u32>,
-    /// The number of waiting jobs that need an evaluation worker; unset from an older coordinator.
-    #[prost(uint64, optional, tag = "43")]
-    pub evaluation_jobs_ready_n: ::core::option::Option<u64>,
+    /// The number of waiting jobs that need an evaluation worker.
+    #[prost(uint64, tag = "43")]
+    pub evaluation_jobs_ready_n: u64,
     /// Whether the run was restored from a backup, so that its calls and its cost omit what was spent after that backup.
     #[prost(bool, tag = "50")]
     pub cost_may_be_incomplete: bool,
@@ -2809,16 +2744,13 @@ pub struct RunStatus {
     /// Who submitted the run; unset if unknown.
     #[prost(message, optional, tag = "53")]
     pub owner: ::core::option::Option<Owner>,
-    /// The `name` with which the run was submitted; unset from an older coordinator.
+    /// The `name` with which the run was submitted; unset for a deleted run.
     #[prost(string, optional, tag = "70")]
     pub subdirectory: ::core::option::Option<::prost::alloc::string::String>,
-    /// Whether the `Resume` that this status answers has set rate limits. An older coordinator ignores them.
-    #[prost(bool, tag = "80")]
-    pub limits_changed: bool,
-    /// The run's place in its experiment; unset for any other run, and from an older coordinator.
+    /// The run's place in its experiment; unset for any other run.
     #[prost(message, optional, tag = "90")]
     pub experiment: ::core::option::Option<ExperimentPart>,
-    /// The number of model calls in progress; 0 from an older coordinator.
+    /// The number of model calls in progress.
     #[prost(uint64, tag = "27")]
     pub calls_in_progress_n: u64,
     /// The estimated tokens that their answers have so far. `usage` excludes them.
@@ -2830,7 +2762,7 @@ pub struct RunStatus {
     /// The caveats of a run that is not active, if the request has `with_caveats`.
     #[prost(message, repeated, tag = "120")]
     pub caveats: ::prost::alloc::vec::Vec<Caveat>,
-    /// The `is_for_edit` of the request that cancelled the run; unset if that request or an older coordinator lacks it.
+    /// The `is_for_edit` of the request that cancelled the run; unset if no cause is stored.
     #[prost(bool, optional, tag = "130")]
     pub is_cancelled_for_edit: ::core::option::Option<bool>,
 }
@@ -3024,7 +2956,7 @@ pub struct WatchRunRequest {
 /// An update about a run. A watcher that reconnects may receive updates that it has already seen.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RunUpdate {
-    /// Whether the notice is a warning. An older client shows it as a note.
+    /// Whether the notice is a warning.
     #[prost(bool, tag = "40")]
     pub is_warning: bool,
     /// The content of the update.
@@ -3102,8 +3034,7 @@ pub struct RetryRequest {
     /// The run id, 16 bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub run: ::prost::bytes::Bytes,
-    /// Whether the samples on which an external method has crashed or timed out keep their errors. An older coordinator
-    /// requeues them too.
+    /// Whether the samples on which an external method has crashed or timed out keep their errors.
     #[prost(bool, tag = "2")]
     pub keeps_crashes: bool,
 }
@@ -3146,7 +3077,7 @@ pub struct ResumeRequest {
     /// The new limit on concurrent calls.
     #[prost(uint64, tag = "6")]
     pub connections: u64,
-    /// Whether the budget goes to this run alone, and not to the other runs of its comparison. Release 0.8 ignores it.
+    /// Whether the budget goes to this run alone, and not to the other runs of its comparison.
     #[prost(bool, tag = "7")]
     pub skips_comparison: bool,
 }
@@ -3240,9 +3171,9 @@ pub struct JobExplanation {
     /// The number of jobs currently ahead of this job in the queue.
     #[prost(uint64, tag = "9")]
     pub before_n: u64,
-    /// The explanation without the name and the state of the job, at most 4 KiB; unset from an older coordinator.
-    #[prost(string, optional, tag = "10")]
-    pub details: ::core::option::Option<::prost::alloc::string::String>,
+    /// The explanation without the name and the state of the job, at most 4 KiB.
+    #[prost(string, tag = "10")]
+    pub details: ::prost::alloc::string::String,
 }
 /// Drains a worker, or cancels the drain.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3325,7 +3256,7 @@ pub struct WorkerStatus {
     /// The worker's capacity and load, by role.
     #[prost(message, repeated, tag = "5")]
     pub roles: ::prost::alloc::vec::Vec<RoleLoad>,
-    /// The languages that the worker can judge. Lists only Python 3, because older clients reject any other language here.
+    /// The languages that the worker can judge.
     #[prost(message, repeated, tag = "6")]
     pub languages: ::prost::alloc::vec::Vec<InstalledLanguage>,
     /// The worker's isolation level; unset if it runs no programs.
@@ -3346,13 +3277,10 @@ pub struct WorkerStatus {
     /// Whether an operator has asked the worker to accept no new jobs and exit.
     #[prost(bool, tag = "12")]
     pub draining: bool,
-    /// Free-form labels from the worker's command line; empty from an older coordinator.
+    /// Free-form labels from the worker's command line.
     #[prost(message, repeated, tag = "13")]
     pub labels: ::prost::alloc::vec::Vec<Label>,
-    /// Additional languages that the worker can judge; empty from an older coordinator.
-    #[prost(message, repeated, tag = "14")]
-    pub more_languages: ::prost::alloc::vec::Vec<InstalledLanguage>,
-    /// The external methods that are installed on the worker; empty from an older coordinator.
+    /// The external methods that are installed on the worker.
     #[prost(message, repeated, tag = "15")]
     pub methods: ::prost::alloc::vec::Vec<MethodId>,
 }
@@ -3455,7 +3383,7 @@ pub struct WorkerAnswer {
     /// The worker's name.
     #[prost(string, tag = "1")]
     pub worker: ::prost::alloc::string::String,
-    /// Unset until the worker has answered. An older worker never does.
+    /// Unset until the worker has answered.
     #[prost(message, optional, tag = "2")]
     pub answer: ::core::option::Option<CheckAnswer>,
 }
@@ -3556,7 +3484,7 @@ impl RunState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum PauseCause {
-    /// The run is not paused, or the coordinator is of an older release.
+    /// The run is not paused.
     Unspecified = 0,
     /// An operator paused the run.
     User = 1,
@@ -3812,7 +3740,7 @@ pub struct EvaluationReport {
     /// Whether this report was reused from an earlier evaluation of an identical program.
     #[prost(bool, tag = "7")]
     pub reused: bool,
-    /// The sandbox layers that the host did not provide, such as `control_group`. Older workers list none.
+    /// The sandbox layers that the host did not provide, such as `control_group`. Reports of early releases list none.
     #[prost(string, repeated, tag = "8")]
     pub missing_layers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// What a correct program cannot use in this sandbox, as noun phrases.

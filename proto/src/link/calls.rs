@@ -17,8 +17,8 @@ pub struct CallWanted {
     pub speaker: Speaker,
     /// Estimated number of prompt tokens.
     pub prompt_tokens: u32,
-    /// The call's limit on the tokens of its answer. Older workers do not say.
-    pub max_tokens: Option<u32>,
+    /// The call's limit on the tokens of its answer.
+    pub max_tokens: u32,
     /// Whether the call has already started, using a permit granted on an earlier connection.
     pub has_begun: bool,
 }
@@ -32,7 +32,7 @@ pub struct CallProgress {
     pub silent_ms: u64,
     /// How often the answer has grown.
     pub chunks_n: u64,
-    /// The estimated tokens of the answer so far. Older workers report 0.
+    /// The estimated tokens of the answer so far.
     pub answer_tokens: u64,
     /// `Hidden` if the answer may be growing unseen at the moment, and `Shown` if the model streams its reasoning.
     pub visibility: OutputVisibility,
@@ -65,16 +65,16 @@ pub struct CallEnd {
     /// Tokens used, if the server reported them.
     pub tokens: Option<u64>,
     /// The tokens of the answer alone. Without `tokens`, this is an estimate for the part that arrived before the answer
-    /// broke off. Older workers do not say.
+    /// broke off.
     pub answer_tokens: Option<u64>,
     /// Set if the endpoint rate-limited the call. Holds the requested wait in milliseconds, or 0 if the endpoint did
     /// not specify one.
     pub throttled_ms: Option<u64>,
     /// Whether the endpoint's response was missing or incomplete. A retry may help.
     pub is_broken: bool,
-    /// Why the call is broken. Older workers do not say.
+    /// Why the call is broken.
     pub error: Option<String>,
-    /// How the tokens of the answer arrived, if an answer has begun. Older workers do not say.
+    /// How the tokens of the answer arrived, if an answer has begun.
     pub visibility: Option<OutputVisibility>,
     /// Set if the call backs off, and its session can give up its slot meanwhile.
     pub failed_tries: Option<FailedTries>,

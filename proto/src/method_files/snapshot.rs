@@ -38,7 +38,7 @@ impl SourceSnapshot {
 
     /// Unites the workers' copies. A file that only some of them have may also be absent.
     pub fn from_copies(mut copies: Vec<BTreeMap<String, FileContent>>) -> Self {
-        // An older worker reports no files.
+        // A worker whose check has failed reports no files.
         copies.retain(|copy| !copy.is_empty());
 
         let contents_of = |name: &String| {

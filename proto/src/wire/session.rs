@@ -246,7 +246,7 @@ message! {
     }
 }
 
-/// A method's ending travels beside the `oneof`, because older workers and coordinators refuse an unknown variant.
+/// A method's ending travels beside the `oneof`, because outboxes store it in that form.
 impl From<SessionEvent> for v1::SessionEvent {
     fn from(event: SessionEvent) -> Self {
         let method_ended = match &event {

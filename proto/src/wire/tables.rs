@@ -50,7 +50,7 @@ macro_rules! message {
 /// value after `as` in its place.
 macro_rules! oneof {
     (
-        $domain:ident as $module:ident::$oneof:ident $(, wrapping $wrapper:ident)* $(, writing $newer:ident as $older:expr)?;
+        $domain:ident as $module:ident::$oneof:ident $(, wrapping $wrapper:ident)* $(, writing $outside:ident as $placeholder:expr)?;
         $(
             $variant:ident($message:ident { $($field:ident $(: $form:ident $(($($argument:tt)+))?)?),* $(,)? })
             $(=> { $($value:tt)+ })?,
@@ -60,7 +60,7 @@ macro_rules! oneof {
             fn from(domain: $domain) -> Self {
                 match domain {
                     $($domain::$wrapper(part) => Self::$wrapper(part.into()),)*
-                    $($domain::$newer(_) => $older.into(),)?
+                    $($domain::$outside(_) => $placeholder.into(),)?
                     $(variant_value!($domain::$variant { $($field)* } $($($value)+)?) => {
                         Self::$variant(v1::$message {
                             $($field: write_field!($field $($form $(($($argument)+))?)?),)*

@@ -310,7 +310,7 @@ impl Lab {
             call,
             speaker: Speaker::Coder,
             prompt_tokens: 1,
-            max_tokens: None,
+            max_tokens: roundhouse_proto::Sampling::default().max_tokens,
             has_begun: false,
         };
         self.send(session.link, WorkerMsg::CallWanted { lease, wanted });

@@ -443,7 +443,7 @@ impl World {
     fn start_process(&mut self, i: usize) {
         let process = self.next_process();
         let worker = &mut self.workers[i];
-        worker.process = worker.process.map(|_| process);
+        worker.process = process;
         worker.joins_at_ms = 0;
     }
 

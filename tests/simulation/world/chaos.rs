@@ -350,10 +350,10 @@ impl World {
 
     /// Starts a second process with worker `i`'s id.
     fn copy(&mut self, i: usize) {
-        let Worker { n, process, .. } = self.workers[i];
-        if process.is_some() && self.workers.len() < WORKERS_MAX {
+        let n = self.workers[i].n;
+        if self.workers.len() < WORKERS_MAX {
             let mut copy = Worker::new(n, self.workers[i].member.clone());
-            (copy.is_copy, copy.process) = (true, Some(self.next_process()));
+            (copy.is_copy, copy.process) = (true, self.next_process());
             self.workers.push(copy);
         }
     }

@@ -13,13 +13,12 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use futures_util::future::OptionFuture;
 use roundhouse_proto::amounts::plural;
-use roundhouse_proto::link::{CpuLimits, Hello, PROTOCOL_VERSION, PROTOCOL_VERSION_MIN};
+use roundhouse_proto::link::{CpuLimits, Hello};
 use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::{CoordinatorId, Language, ProcessId, Role, amounts};
 use roundhouse_runtime::access::{CoordinatorAccess, CoordinatorArgs};
 use roundhouse_runtime::log::Message;
 use roundhouse_runtime::monitoring::MonitoringArgs;
-use strum::VariantArray;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use uuid::Uuid;
@@ -379,8 +378,6 @@ fn initial_hello(
     let endpoints = generation::endpoint_offers(args, models);
 
     Hello {
-        protocol_min: PROTOCOL_VERSION_MIN,
-        protocol_max: PROTOCOL_VERSION,
         build: roundhouse_proto::release::name().to_owned(),
         worker: data_dir.worker,
         name,
@@ -396,12 +393,9 @@ fn initial_hello(
         methods: methods.ids(),
         time_limit_ms: None,
         test_sets: Vec::new(),
-        process: Some(ProcessId(Uuid::new_v4())),
+        process: ProcessId(Uuid::new_v4()),
         session_languages: Language::all().to_vec(),
-        runs_interactors: true,
-        runs_checked_interactors: true,
         allows_method_arguments: args.allow_method_args,
-        features: roundhouse_proto::WorkerFeature::VARIANTS.to_vec(),
     }
 }
 

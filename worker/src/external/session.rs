@@ -562,7 +562,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             return Ok(stored.round);
         }
 
-        // An older coordinator does not store `full_output`, so two of its rounds may have one key.
+        // Releases up to 0.6 did not store `full_output`, so two stored rounds may have one key.
         let round = self
             .test_runs
             .values()

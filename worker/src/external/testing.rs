@@ -161,7 +161,7 @@ impl TestRun {
     }
 }
 
-/// Whether a part of the output is missing, for whichever reason. An older judge always shortens a long output.
+/// Whether a part of the output is missing, for whichever reason.
 fn is_truncated(result: &CaseResult) -> bool {
     result.stdout.left_out > 0 || result.verdict == Verdict::OutputLimit
 }

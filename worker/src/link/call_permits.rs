@@ -108,7 +108,7 @@ impl CallPermits {
                 call: number,
                 speaker: model_call.speaker,
                 prompt_tokens: u32::try_from(model_call.prompt_tokens()).unwrap_or(u32::MAX),
-                max_tokens: Some(model_call.sampling.max_tokens),
+                max_tokens: model_call.sampling.max_tokens,
                 has_begun: false,
             },
             permit: Some(permit_in),

@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use roundhouse_proto::CoordinatorId;
+use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::link::{CoordMsg, Hello, JobGrant, PROGRESS_INTERVAL, WorkerMsg};
+use roundhouse_proto::protocol::COORDINATOR_UPGRADE;
 use roundhouse_proto::wire::TRAITS_MAX;
 use roundhouse_proto::wire::v1;
 use roundhouse_runtime::access::{CoordinatorAccess, refusal};
@@ -79,13 +81,7 @@ pub struct ConnectOptions {
 /// Why a worker stops.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
-    /// The coordinator rejected the worker.
-    #[error("the coordinator rejected this worker: {reason}")]
-    Rejected {
-        /// The reason for the rejection, and a hint for the user.
-        reason: String,
-    },
-    /// The credential or certificate was refused. Retrying with the same settings will not help.
+    /// The credential, the certificate or the release was refused. Retrying with the same settings will not help.
     #[error("{why}")]
     Refused {
         /// The reason for the refusal, and a hint for the user.
@@ -125,8 +121,6 @@ struct LinkConnection<'a> {
     replies: VecDeque<WorkerMsg>,
     /// This connection's hello message.
     hello: Hello,
-    /// Whether the coordinator understands reports on calls in flight.
-    watches_calls: bool,
     ping: Interval,
     ping_count: u64,
     /// The number of pings sent since the coordinator's last message. During the resending phase, the count also resets
@@ -141,12 +135,8 @@ struct LinkConnection<'a> {
 
 impl LinkConnection<'_> {
     /// Records which coordinator the outbox's messages are for.
-    fn record_owner(
-        &mut self,
-        coordinator: Option<CoordinatorId>,
-        has_messages: bool,
-    ) -> Result<(), OwnerMismatch> {
-        let has_changed = self.owner.set(coordinator, has_messages)?;
+    fn record_owner(&mut self, coordinator: CoordinatorId, has_messages: bool) -> Result<(), OwnerMismatch> {
+        let has_changed = self.owner.set(Some(coordinator), has_messages)?;
         if !has_changed {
             return Ok(());
         }
@@ -204,7 +194,7 @@ impl Link {
 
     /// Connects, and reconnects whenever the connection is lost, until the worker leaves. Newly leased jobs are sent to
     /// the `grants` channel. If the coordinator refuses a worker that it had previously accepted, the worker keeps its
-    /// jobs and retries, because the operator may replace the worker's credential.
+    /// jobs and retries, because the operator may replace the worker's credential or the coordinator.
     ///
     /// # Errors
     /// Fails if the coordinator refuses this worker.
@@ -303,7 +293,6 @@ impl Link {
             phase: ConnectionPhase::Joining,
             replies: VecDeque::new(),
             hello,
-            watches_calls: false,
             ping: every(INITIAL_PING_INTERVAL),
             ping_count: 0,
             missed_pings: 0,
@@ -389,7 +378,7 @@ impl Link {
                     }
                     self.send_ping(connection, sender);
                 }
-                _ = progress.tick(), if is_open && connection.watches_calls => self.calls.report_progress(),
+                _ = progress.tick(), if is_open => self.calls.report_progress(),
                 _ = inventory.tick(), if is_open => connection.replies.push_back(self.inventory()),
                 // Tell the coordinator that the worker is finishing its last jobs. Otherwise the coordinator keeps
                 // sending jobs that the worker has to hand back.
@@ -453,15 +442,16 @@ impl Link {
                 lease_ms,
                 ping_ms,
                 coordinator,
-                watches_calls,
             } => {
-                connection.watches_calls = watches_calls;
                 let has_messages = !self.outbox.messages().is_empty();
                 connection.record_owner(coordinator, has_messages)?;
                 connection.set_ping_interval(ping_ms, lease_ms);
                 self.begin_resending(connection, epoch);
             }
-            CoordMsg::Reject { reason, .. } => return Err(LinkError::Rejected { reason }),
+            CoordMsg::Reject { reason } => {
+                let refused = Status::permission_denied(Diagnostic::new(reason).hint(COORDINATOR_UPGRADE));
+                return Ok(Some(ConnectionEnd::NeverOpen(Box::new(refused))));
+            }
             CoordMsg::Jobs(jobs) => {
                 for grant in jobs {
                     self.accept(&grant);

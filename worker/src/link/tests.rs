@@ -98,8 +98,7 @@ impl MockConnection {
             epoch,
             lease_ms,
             ping_ms,
-            coordinator: None,
-            watches_calls: false,
+            coordinator: roundhouse_proto::CoordinatorId::PLACEHOLDER,
         })
         .await;
     }
@@ -188,8 +187,6 @@ fn notices() -> ConnectionNotices {
 
 fn hello() -> Hello {
     Hello {
-        protocol_min: 1,
-        protocol_max: 1,
         build: "test".to_owned(),
         worker: WorkerId(Uuid::from_u128(7)),
         name: "test".to_owned(),
@@ -203,13 +200,10 @@ fn hello() -> Hello {
         endpoints: vec![offer(None)],
         time_limit_ms: None,
         test_sets: Vec::new(),
-        process: None,
+        process: roundhouse_proto::ProcessId(uuid::Uuid::nil()),
         session_languages: Vec::new(),
-        runs_interactors: false,
-        runs_checked_interactors: false,
         allows_method_arguments: false,
         libraries: None,
-        features: Vec::new(),
         methods: Vec::new(),
     }
 }

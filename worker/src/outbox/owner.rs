@@ -2,8 +2,8 @@
 //! other coordinator.
 //!
 //! A file named `coordinator` is stored next to the messages. It holds the owner's last known address on the first line
-//! and the owner's id on the second. A coordinator is recognized by its id, regardless of its address. A coordinator
-//! that reports no id is recognized by its address.
+//! and the owner's id on the second. A coordinator is recognized by its id, regardless of its address. Until its id is
+//! known, it is recognized by its address.
 
 use std::fs;
 use std::io;
@@ -29,7 +29,7 @@ pub struct OwnerMismatch {
     pub dir: PathBuf,
     /// The address of the coordinator that responded.
     pub here: String,
-    /// The id of the coordinator that responded, if it reports one.
+    /// The id of that coordinator, if it is known.
     pub id: Option<CoordinatorId>,
     /// The last known address of the coordinator that the messages are addressed to.
     pub there: String,
@@ -152,7 +152,7 @@ impl OutboxOwner {
             Err(_) => false,
         };
 
-        // Keep the recorded id, because the same coordinator reports no id if it runs an older version.
+        // Before the coordinator has responded, the one at the same address is expected to have the recorded id.
         let id = match &self.known {
             Some(known) if is_same => id.or(known.id),
             Some(_) | None => id,

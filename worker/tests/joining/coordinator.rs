@@ -282,13 +282,13 @@ impl MockConnection {
     /// Accepts a worker. Returns its hello message, the leases of its running jobs, and the leases with unacknowledged
     /// messages.
     pub(crate) async fn welcome_by(&mut self, epoch: u32) -> (Hello, Vec<LeaseId>, Vec<LeaseId>) {
-        self.welcome_as(None, epoch).await
+        self.welcome_as(CoordinatorId::PLACEHOLDER, epoch).await
     }
 
-    /// Like `welcome_by`, but the coordinator can also report its id.
+    /// Like `welcome_by`, for the coordinator with this id.
     pub(crate) async fn welcome_as(
         &mut self,
-        id: Option<CoordinatorId>,
+        id: CoordinatorId,
         epoch: u32,
     ) -> (Hello, Vec<LeaseId>, Vec<LeaseId>) {
         let Some(WorkerMsg::Hello(hello)) = self.receive().await else {
@@ -300,7 +300,6 @@ impl MockConnection {
             lease_ms,
             ping_ms,
             coordinator: id,
-            watches_calls: false,
         })
         .await;
         let Some(WorkerMsg::Inventory { running, spooled, .. }) = self.receive().await else {

@@ -68,13 +68,12 @@ fn is_model_reply(msg: &WorkerMsg) -> bool {
     )
 }
 
-fn welcome(coordinator: Option<CoordinatorId>) -> CoordMsg {
+fn welcome(coordinator: CoordinatorId) -> CoordMsg {
     CoordMsg::Welcome {
         epoch: 1,
         lease_ms: 60_000,
         ping_ms: 2_000,
         coordinator,
-        watches_calls: false,
     }
 }
 
@@ -153,6 +152,45 @@ async fn unacknowledged_reply_survives_when_worker_is_killed() {
     while !side.receives_goodbye().await {}
     drop(side);
     assert_eq!(worker.end().await.0, Some(0));
+}
+
+#[tokio::test]
+async fn refused_worker_finishes_its_call_and_delivers_the_answer_later() {
+    let (gate_in, gate) = std::sync::mpsc::channel::<()>();
+    let gate = std::sync::Mutex::new(gate);
+    let server = ModelServer::start(move |_| {
+        gate.lock().unwrap().recv().unwrap();
+        program()
+    });
+    let mut coordinator = Coordinator::start().await;
+    let dir = tempfile::tempdir().unwrap();
+    let mut worker = start_in(dir.path(), &coordinator, &server, &[]);
+    let mut side = coordinator.next_link().await;
+    side.welcome().await;
+    assert_eq!(side.receive().await, credit(1));
+    grant(&side, &coordinator, 1).await;
+    let allowing = async { while side.receive().await.is_some() {} };
+    tokio::select! {
+        () = allowing => panic!("the link has ended"),
+        () = wait_for_calls(&server, 1) => {}
+    }
+    drop(side);
+
+    let mut side = coordinator.next_link().await;
+    assert!(matches!(side.receive().await, Some(WorkerMsg::Hello(_))));
+    let reason = "another protocol".to_owned();
+    side.send(CoordMsg::Reject { reason }).await;
+    worker.wait_for_stderr("no longer accepts this worker").await;
+    gate_in.send(()).unwrap();
+    wait_for_file(&dir.path().join("spool/1-1.spool")).await;
+    worker.child.kill().await.unwrap();
+
+    let _worker = start_in(dir.path(), &coordinator, &server, &[]);
+    let mut side = coordinator.next_link().await;
+    let (_, _, spooled) = side.welcome_by(2).await;
+    assert_eq!(spooled, [lease(1)]);
+    assert!(side.receive().await.is_some_and(|msg| is_model_reply(&msg)));
+    assert_eq!(server.calls_n(), 1);
 }
 
 #[tokio::test]
@@ -329,7 +367,7 @@ async fn forced_exit_reports_undelivered_messages() {
 
 #[tokio::test]
 async fn coordinator_is_identified_by_id_not_address() {
-    let id = |n| Some(CoordinatorId(Uuid::from_u128(n)));
+    let id = |n| CoordinatorId(Uuid::from_u128(n));
     let server = ModelServer::in_sequence([program(), ScriptedResponse::Hang]);
     let mut coordinator = Coordinator::start().await;
     let state = tempfile::tempdir().unwrap();
@@ -394,7 +432,7 @@ async fn coordinator_is_identified_by_id_not_address() {
 
 #[tokio::test]
 async fn worker_continues_with_a_replaced_coordinator() {
-    let id = |n| Some(CoordinatorId(Uuid::from_u128(n)));
+    let id = |n| CoordinatorId(Uuid::from_u128(n));
     let server = ModelServer::in_sequence([program(), ScriptedResponse::Hang]);
     let mut coordinator = Coordinator::start().await;
     let dir = tempfile::tempdir().unwrap();
@@ -448,8 +486,7 @@ async fn worker_exits_when_idle_or_at_time_limit() {
                             epoch,
                             lease_ms,
                             ping_ms,
-                            coordinator: None,
-                            watches_calls: false,
+                            coordinator: CoordinatorId::PLACEHOLDER,
                         })
                         .await;
                     }

@@ -35,9 +35,6 @@ pub enum ComparisonEvent {
     LossesRepeated { run: RunId, count: u32 },
     /// A step had a message for the user. The text includes its label.
     Reported { text: String },
-    /// An event of a newer release.
-    #[serde(other)]
-    Unknown,
 }
 
 /// Work that a driver has left out.

@@ -115,7 +115,7 @@ impl Coordinator {
                 let needs = JobRequirements::Evaluation {
                     language: run.spec.session.language,
                     minor: Some(minor),
-                    judge: run.judge_needs,
+                    checkers: run.checker_language,
                 };
                 self.fleet.can_do(worker, needs)
             }

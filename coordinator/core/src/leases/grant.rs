@@ -367,12 +367,11 @@ impl Coordinator {
             is_named,
         });
 
-        let needs = |endpoint| match (language, endpoint, run.session_feature, method) {
-            (Language::Python3, None, None, None) => JobRequirements::Nothing,
-            (language, endpoint, feature, method) => JobRequirements::Session {
+        let needs = |endpoint| match (language, endpoint, method) {
+            (Language::Python3, None, None) => JobRequirements::Nothing,
+            (language, endpoint, method) => JobRequirements::Session {
                 endpoint,
                 language,
-                feature,
                 method,
                 has_arguments: external.is_some_and(|method| !method.arguments.is_empty()),
             },
@@ -402,7 +401,7 @@ impl Coordinator {
         JobRequirements::Evaluation {
             language: run.spec.session.language,
             minor,
-            judge: run.judge_needs,
+            checkers: run.checker_language,
         }
     }
 

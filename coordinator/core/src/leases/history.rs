@@ -26,7 +26,7 @@ pub struct LeaseHistory {
     /// The calls whose answers arrived after their lease had ended.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lost: LostCalls,
-    /// Estimates for the answers that began to arrive, but were not stored. Older releases ignore them.
+    /// Estimates for the answers that began to arrive, but were not stored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub partial: PartialAnswers,
 }

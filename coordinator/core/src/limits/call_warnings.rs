@@ -35,10 +35,10 @@ impl CallWarnings {
         }
     }
 
-    /// Warns if a try has failed after its answer began. For an older worker, only `reported_chunks` shows that.
-    pub(super) fn ended(&mut self, run: RunId, end: &CallEnd, reported_chunks: u64, effects: &mut Effects) {
+    /// Warns if a try has failed after its answer began.
+    pub(super) fn ended(&mut self, run: RunId, end: &CallEnd, effects: &mut Effects) {
         let Some(cause) = &end.error else { return };
-        if end.visibility.is_none() && end.answer_tokens.is_none() && reported_chunks == 0 {
+        if end.visibility.is_none() && end.answer_tokens.is_none() {
             return;
         }
 

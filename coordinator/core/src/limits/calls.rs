@@ -115,7 +115,7 @@ impl Coordinator {
             speaker,
             owner: run.record.owner.clone(),
             prompt_tokens: prompt_tokens.into(),
-            answer_tokens_max: max_tokens.unwrap_or(run.spec.session.sampling.max_tokens).into(),
+            answer_tokens_max: max_tokens.into(),
         };
         if let Some(run) = self.runs.get_mut(&job.run) {
             run.open_calls.want(job, &request);
@@ -210,9 +210,7 @@ impl Coordinator {
     ) {
         let call_id = (worker, call);
         if let Some(destination) = self.destination(call_id) {
-            let reported_chunks = self.health.reported_chunks(destination.replica, call_id);
-            self.call_warnings
-                .ended(destination.session.run, end, reported_chunks, effects);
+            self.call_warnings.ended(destination.session.run, end, effects);
             if end.tokens.is_some() {
                 self.note_tokens(now, worker, &destination.session);
             }

@@ -65,7 +65,7 @@ impl Coordinator {
 
             if self.health.is_hung(now.monotonic_ms, replica) {
                 for (call, session) in sessions {
-                    if self.may_abandon(now, &session) {
+                    if self.has_better_replica(now, &session) {
                         effects.send(link, CoordMsg::Abandon { call });
                         if self.health.reported_chunks(replica, (worker, call)) > 0 {
                             self.call_warnings.abandoned(session.run, effects);
@@ -78,24 +78,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether a call at a hung replica has somewhere to go, and cannot be queued behind the calls of an older worker,
-    /// which reports no progress.
-    fn may_abandon(&self, now: EventTime, session: &JobId) -> bool {
-        let Some(offer) = self.replica_of(session) else {
-            return false;
-        };
-
-        // An older worker offers the same replica without identifying the server.
-        let older_offer = EndpointOffer {
-            server: None,
-            ..offer.clone()
-        };
-        let older_sessions = self.leases.sessions_at(ReplicaId::from_offer(&older_offer));
-
-        older_sessions == 0 && self.has_better_replica(now, session)
-    }
-
-    /// Makes a call probe its session's replica if that is due. Only workers that identify their servers can probe.
+    /// Makes a call probe its session's replica if that is due.
     pub(super) fn probe_if_due(
         &mut self,
         now: EventTime,

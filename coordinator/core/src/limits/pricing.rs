@@ -279,8 +279,7 @@ impl RunBudget {
         least.map_or(usize::MAX, |count| count as usize)
     }
 
-    /// Returns a message if the budget is exhausted, or None if some of it remains. Older clients read the unit from
-    /// the first and the last words of the message.
+    /// Returns a message if the budget is exhausted, or None if some of it remains.
     pub fn is_reached(self, Spending { tokens, cost }: Spending) -> Option<(BudgetUnit, String)> {
         if let Some(budget) = self.micros.map(Money::from_micros)
             && cost >= budget

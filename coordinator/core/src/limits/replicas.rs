@@ -66,7 +66,7 @@ impl Coordinator {
             let stall = StallReason::NoAnswer {
                 endpoint: endpoint_of(&server.name).to_owned(),
                 reason: reason.to_owned(),
-                needed_api: api.or_else(|| api_in_reason_of_older_worker(reason)),
+                needed_api: api,
             };
             run.outages
                 .note(ReplicaId::from_offer(server), stall, now.monotonic_ms);
@@ -381,10 +381,4 @@ impl Coordinator {
             model: model.to_owned(),
         })
     }
-}
-
-/// Returns the API that a model needs, which an older worker mentions only in the reason for the outage.
-fn api_in_reason_of_older_worker(reason: &str) -> Option<ApiFormat> {
-    let (api, _) = reason.strip_prefix("it needs `--api ")?.split_once("`: ")?;
-    api.parse().ok()
 }

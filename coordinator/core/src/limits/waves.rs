@@ -77,7 +77,7 @@ impl Waves {
     pub(super) fn expected_tokens(&self, limit: u64, longest: u64) -> u64 {
         match mean_tokens([self]) {
             Some(mean) if limit < self.limit => mean.min(longest),
-            // This may exceed the limit, because an older worker raises it without saying so.
+            // The answers that were seen count, even if they exceed the limit.
             Some(mean) if limit == self.limit => mean,
             Some(_) | None => longest,
         }

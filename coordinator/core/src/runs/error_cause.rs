@@ -27,7 +27,7 @@ pub enum ErrorCause {
 }
 
 impl ErrorCause {
-    /// Reads the cause from the start of the message, which is all that older workers and stored runs have. What a
+    /// Reads the cause from the start of the message, which is all that stored runs have. What a
     /// method or a server wrote comes later in it.
     pub fn from_failure(failure: &Failure) -> Self {
         let mut message = failure.message.as_str();

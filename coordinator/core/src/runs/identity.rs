@@ -1,7 +1,7 @@
 //! Decides which run a repeated command refers to.
 //!
-//! A client derives a run's id from its settings, so two owners can ask for the same id. The first one gets it, which
-//! lets older clients find the run too. Other owners get an id that is derived from that id and from the owner.
+//! A client derives a run's id from its settings, so two owners can ask for the same id. The first one gets it.
+//! Other owners get an id that is derived from that id and from the owner.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ impl Coordinator {
             return run.spec.run;
         }
 
-        // An older client would take a personal run under the plain id for its own.
+        // A personal run has the same id whether or not another owner came first.
         if caller.kind == OwnerKind::Personal || self.runs.contains_key(&asked) {
             id_for_caller
         } else {

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roundhouse_proto::run::judging::limits_of;
-use roundhouse_proto::{JobId, JobKind, ProblemSpec, Role, SessionEvent, WorkerFeature, WorkerId};
+use roundhouse_proto::{JobId, JobKind, Language, ProblemSpec, Role, SessionEvent, WorkerId};
 
 use self::calls::RunCallTotals;
 use self::lengths::DurationEstimates;
@@ -41,12 +41,12 @@ use crate::limits::backoffs::RunBackoffs;
 use crate::limits::open_calls::OpenCalls;
 use crate::limits::pricing::{BudgetUnit, RunBudget, Spending};
 use crate::record::{AnswerOrigin, CancelCause, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
-use crate::run::{ModelAt, RunSpec};
+use crate::run::{ModelAt, RunSpec, stored};
 use crate::runs::edits::MethodEdits;
 use crate::runs::error_cause::RetryScope;
 use crate::runs::sources::CopyStage;
 use crate::workers::fleet::FleetCapacity;
-use crate::workers::needs::{JudgeNeeds, newest_feature};
+use crate::workers::needs::checker_language;
 
 /// Whether a run starts new jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,10 +98,8 @@ pub(crate) struct Run {
     pub(crate) open_calls: OpenCalls,
     /// Whether the run has reported that its budget holds calls back.
     pub(crate) budget_hold_reported: bool,
-    /// The most recently introduced worker feature that the run's sessions need.
-    pub(crate) session_feature: Option<WorkerFeature>,
-    /// The features that the run's checkers require of evaluation workers.
-    pub(crate) judge_needs: JudgeNeeds,
+    /// See [`checker_language`].
+    pub(crate) checker_language: Option<Language>,
     pub(crate) record: RunRecord,
     /// The run's position in submission order. Older runs have lower values.
     pub(crate) order: u32,
@@ -161,10 +159,7 @@ pub(crate) struct Reopened {
 
 impl Run {
     pub(crate) fn new(mut spec: Arc<RunSpec>, record: RunRecord, order: u32, now: EventTime) -> Self {
-        // An older release ignores a hold, and may have started the run.
-        if spec.is_held && record.first_grant_ms.is_some() {
-            Arc::make_mut(&mut spec).is_held = false;
-        }
+        stored::apply_record(&mut spec, &record);
 
         let problems: Vec<_> = spec
             .problems
@@ -188,8 +183,7 @@ impl Run {
             reserved_elsewhere: Spending::default(),
             open_calls: OpenCalls::default(),
             budget_hold_reported: false,
-            session_feature: newest_feature(&spec, Role::Gen),
-            judge_needs: JudgeNeeds::for_run(&spec),
+            checker_language: checker_language(&spec),
             spec,
             record,
             order,
@@ -223,9 +217,6 @@ impl Run {
             copy_stage: CopyStage::default(),
         };
 
-        if run.record.has_former_limits {
-            run.take_former_limits();
-        }
         run.take_given_programs();
         run.count_open();
         if run.is_over() {

@@ -4,8 +4,7 @@
 //! before it is acknowledged. [`crate::runs::settle`] handles the end of a session.
 
 use roundhouse_proto::link::{CoordMsg, EndpointOffer};
-use roundhouse_proto::wire::NOTES_MAX;
-use roundhouse_proto::{ExtractionVersion, JobId, JobKind, LeaseId, RemarkForm, RunId, SessionEvent};
+use roundhouse_proto::{JobId, JobKind, LeaseId, RemarkForm, SessionEvent};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -14,9 +13,7 @@ use crate::event::LinkId;
 use crate::job::Job;
 use crate::leases::table::LeaseProgress;
 use crate::leases::take_back::AttemptEnd;
-use crate::record::{
-    AnswerOrigin, EvaluationSubject, JobOutcome, METHODS_SCHEMA, PendingFile, SessionRecord, StoreWrite,
-};
+use crate::record::{AnswerOrigin, EvaluationSubject, JobOutcome, PendingFile, SessionRecord, StoreWrite};
 
 impl Coordinator {
     #[expect(
@@ -30,7 +27,7 @@ impl Coordinator {
         id: JobId,
         lease: LeaseId,
         seq: u64,
-        mut event: SessionEvent,
+        event: SessionEvent,
         effects: &mut Effects,
     ) {
         if self.job_under(link, lease) != Some(id) || id.kind != JobKind::Generate {
@@ -39,19 +36,11 @@ impl Coordinator {
             return;
         }
 
-        if let SessionEvent::Finished(outcome) = &mut event
-            && self.lacks_extraction(link, id.run)
-        {
-            outcome.notes.truncate(NOTES_MAX - 1);
-            outcome.notes.push(ExtractionVersion::OLDER_NOTE.to_owned());
-        }
-
         let sender = match self.fleet.worker_on(link) {
             Some(worker) if event.depends_on_host() => self.recorded_name(worker),
             _ => None,
         };
 
-        let needs_methods_schema = event.depends_on_host() && !self.may_raise_limits();
         let Some(run) = self.runs.get_mut(&id.run) else {
             return;
         };
@@ -82,15 +71,12 @@ impl Coordinator {
             matches!(event, SessionEvent::TestRequest { .. }) && problem.events.contains(&event);
 
         self.tally.count_event(&event, run.pays_for_calls());
-        if matches!(
+        // These are no progress either, or a method that is always killed would never use up its attempts.
+        let is_about_process = matches!(
             event,
             SessionEvent::MethodEnded(_) | SessionEvent::FilesRead { .. }
-        ) {
-            // This is no progress, or a method that is always killed would never use up its attempts.
-            if needs_methods_schema {
-                effects.write(StoreWrite::Schema(METHODS_SCHEMA));
-            }
-        } else if !is_repeated_request {
+        );
+        if !is_about_process && !is_repeated_request {
             self.leases.note_progress(lease, LeaseProgress::Advanced);
         }
 
@@ -195,14 +181,6 @@ impl Coordinator {
                 self.settle(now, id, JobOutcome::Generated(outcome), effects);
             }
         }
-    }
-
-    /// Whether the worker on `link` is too old for the run's version of the extraction.
-    fn lacks_extraction(&self, link: LinkId, run: RunId) -> bool {
-        let hello = self.fleet.generators().find(|(other, _)| *other == link);
-        let latest = hello.and_then(|(_, hello)| ExtractionVersion::of_worker(&hello.features));
-        let wanted = self.runs.get(&run).map(|run| run.spec.session.extraction_version);
-        latest.is_some() && latest < wanted
     }
 
     /// Creates the job for a test request. Requests for the same program in the same round share one job. If that job

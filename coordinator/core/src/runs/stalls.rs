@@ -3,7 +3,7 @@
 //! Stalls are checked on every tick. The reasons depend on the queued jobs and the connected workers. A run that is
 //! only waiting for a free slot is not stalled.
 
-use roundhouse_proto::{ExternalMethod, JobId, Language, Role, RunId};
+use roundhouse_proto::{JobId, Language, Role, RunId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -56,7 +56,7 @@ impl Coordinator {
             Role::Gen => self
                 .endpoint_missing(run)
                 .or_else(|| self.source_missing(now, run))
-                .or_else(|| self.feature_missing(run)),
+                .or_else(|| self.method_missing(run)),
             Role::Eval => self.interpreter_missing(run),
         };
         if missing.is_some() {
@@ -100,7 +100,6 @@ impl Coordinator {
         let needs = JobRequirements::Session {
             endpoint: None,
             language,
-            feature: None,
             method: None,
             has_arguments: false,
         };
@@ -126,16 +125,9 @@ impl Coordinator {
         refusal.or(Some(StallReason::NoEndpoint { name }))
     }
 
-    /// Returns a stall reason if all generation workers that can reach the run's model lack its external method, or
-    /// are too old for its sessions.
-    fn feature_missing(&self, run: &Run) -> Option<StallReason> {
-        let reason = match &run.spec.session.external {
-            Some(ExternalMethod { id, .. }) => StallReason::NoMethod { method: id.clone() },
-            None => StallReason::NoFeature {
-                feature: run.session_feature?,
-            },
-        };
-
+    /// Returns a stall reason if all generation workers that can reach the run's model lack its external method.
+    fn method_missing(&self, run: &Run) -> Option<StallReason> {
+        let method = &run.spec.session.external.as_ref()?.id;
         let mut needs = self.needs_of_sessions(run)?;
         if self.fleet.serves(Role::Gen, needs) {
             return None;
@@ -147,7 +139,9 @@ impl Coordinator {
         if self.fleet.serves(Role::Gen, needs) {
             Some(StallReason::NoArguments)
         } else {
-            Some(reason)
+            Some(StallReason::NoMethod {
+                method: method.clone(),
+            })
         }
     }
 
@@ -164,7 +158,7 @@ impl Coordinator {
             return Some(StallReason::NoInterpreter { language });
         }
 
-        if let Some(language) = run.judge_needs.language
+        if let Some(language) = run.checker_language
             && !interpreters
                 .iter()
                 .any(|(offered_language, _)| *offered_language == language)
@@ -185,12 +179,7 @@ impl Coordinator {
             return None;
         }
 
-        // If function tasks need a worker feature, report that feature first, because any worker that has it can
-        // also run interactors.
-        match (run.judge_needs.functions, run.judge_needs.language) {
-            (Some(feature), None) => Some(StallReason::NoFeature { feature }),
-            (None, _) | (_, Some(_)) => Some(StallReason::NoCheckers),
-        }
+        Some(StallReason::NoCheckers)
     }
 
     /// Reports runs that have stalled or recovered, and suspends runs whose model is unavailable or whose judging
@@ -204,7 +193,6 @@ impl Coordinator {
             .collect();
 
         for id in open_runs {
-            self.fit_limits_to_workers(id, effects);
             self.review_time(now, id);
             self.check_stall(now, id, effects);
         }
@@ -306,10 +294,6 @@ impl Coordinator {
 
 /// Whether `reason` prevents sessions from running.
 fn is_about_sessions(reason: &StallReason) -> bool {
-    if let StallReason::NoFeature { feature } = reason {
-        return feature.role() == Role::Gen;
-    }
-
     !matches!(
         reason,
         StallReason::NoWorker { role: Role::Eval }

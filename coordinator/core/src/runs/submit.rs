@@ -8,11 +8,8 @@ use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Command, Effects, ProgressEvent};
 use crate::owner::Owner;
-use crate::record::{
-    MANY_SAMPLES_SCHEMA, METHODS_SCHEMA, PendingFile, RAISED_LIMITS_SCHEMA, RunRecord, SOURCES_SCHEMA,
-    StoreWrite,
-};
-use crate::run::{PRIORITY_MAX, RunFileSet, RunSpec};
+use crate::record::{PendingFile, RunRecord, StoreWrite};
+use crate::run::{PRIORITY_MAX, RunSpec};
 use crate::runs::error_cause::RetryScope;
 use crate::runs::pipeline::{Run, RunMode};
 
@@ -63,9 +60,6 @@ impl Coordinator {
             totals: None,
         };
 
-        if let Some(schema) = self.schema_needed_with(&spec) {
-            effects.write(StoreWrite::Schema(schema));
-        }
         effects.write(StoreWrite::Run(record.clone()));
 
         // Use the highest `order` plus one. The number of runs is unsuitable, because after a deletion it could equal
@@ -84,30 +78,6 @@ impl Coordinator {
         self.write_files(PendingFile::Statements { run: id }, effects);
         self.update_readiness(id);
         self.after_settling(id, now, effects);
-    }
-
-    /// Returns the version that the store needs once it has this run, or None if any version will do.
-    fn schema_needed_with(&self, spec: &RunSpec) -> Option<u32> {
-        if spec.session.raised_limit().is_some() || self.may_raise_limits() {
-            return Some(RAISED_LIMITS_SCHEMA);
-        }
-
-        // Such a run may have raised the version, which must not fall again. A copy can bring such records along.
-        let copies_method = spec.source.is_some() && spec.session.external.is_some();
-        if copies_method
-            || spec.method_version.is_some()
-            || self.runs.values().any(|run| run.spec.session.external.is_some())
-        {
-            return Some(METHODS_SCHEMA);
-        }
-        if spec.source.is_some() || self.runs.values().any(|run| run.spec.source.is_some()) {
-            return Some(SOURCES_SCHEMA);
-        }
-        if spec.files == RunFileSet::Summary || spec.problems.iter().any(|problem| problem.given.is_some()) {
-            return Some(MANY_SAMPLES_SCHEMA);
-        }
-
-        None
     }
 
     pub(crate) fn retry_requested(

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::{
-    ApiFormat, Digest, Failure, Isolation, Language, MethodId, Role, RunId, Usage, WorkerFeature, WorkerId,
+    ApiFormat, Digest, Failure, Isolation, Language, MethodId, Role, RunId, Usage, WorkerId,
 };
 use strum::IntoStaticStr;
 
@@ -56,10 +56,9 @@ pub enum StallReason {
     /// Several consecutive sessions ended with an error. `reason` is the most recent error.
     #[error("several problems in a row failed: {reason}")]
     RepeatedFailure { reason: String },
-    /// Every connected generation worker is too old to support the language, or lacks the language's definition.
+    /// Every connected generation worker lacks the language's definition.
     #[error(
-        "no generation worker can ask a model for programs in {language}: all are of an older release, or lack \
-         the definition of that language"
+        "no generation worker can ask a model for programs in {language}: all lack the definition of that language"
     )]
     NoSessions { language: Language },
     /// No generation worker that could otherwise do the job has the run's external method.
@@ -84,13 +83,6 @@ pub enum StallReason {
     /// None of the evaluation workers that can judge the run's programs can run its checkers or interactors.
     #[error("no evaluation worker can run both the programs and their checkers or interactors")]
     NoCheckers,
-    /// Every worker that could otherwise do the job is too old to support a feature that the run uses.
-    #[error(
-        "no {} worker can {}: those that could take the job are of an older release",
-        activity(feature.role()),
-        feature.ability()
-    )]
-    NoFeature { feature: WorkerFeature },
     /// The run is pinned to an interpreter version that no connected worker has.
     #[error(
         "the programs of the run are judged by {bound}, but the evaluation workers only have {}; only runs with \
@@ -164,10 +156,10 @@ pub enum RunState {
 impl RunState {
     /// Why a run is incomplete if its external method never reached the model.
     pub const SHUT_OUT: &str = "the method's requests were all refused";
-    /// How the reason begins if long answers have stopped a run. Older clients know that stop as an exhausted budget.
+    /// How the reason begins if long answers have stopped a run.
     pub(crate) const NO_BUDGET: &str = "it has no budget";
 
-    /// How the reason begins if an edit has stopped a run. Older clients know that stop as an unavailable model.
+    /// How the reason begins if an edit has stopped a run.
     const EDITED: &str = "the method was edited while the run was open";
 
     /// Whether the run waits until an edit is undone. This only chooses the words of a hint.

@@ -4,10 +4,11 @@
 //! have not been asked on their current link. So a check survives a lost worker and a restart of the coordinator.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use roundhouse_proto::check::{CheckAnswer, CheckProgress, CheckQuestion, ModelQuestion, WorkerAnswer};
 use roundhouse_proto::link::{CoordMsg, Hello};
-use roundhouse_proto::{LeaseId, MethodSelector, WorkerFeature, WorkerId};
+use roundhouse_proto::{LeaseId, MethodSelector, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -53,8 +54,7 @@ enum Subject {
 #[derive(Debug)]
 struct AskedWorker {
     link: LinkId,
-    /// `None` for a worker that is too old to be asked.
-    lease: Option<LeaseId>,
+    lease: LeaseId,
     /// The replica that it calls, if it checks a model.
     replica: String,
     part: WorkerAnswer,
@@ -71,8 +71,10 @@ pub(crate) struct CheckCall {
 /// A connected worker that could answer for a subject.
 struct Candidate {
     subject: Subject,
-    can_check: bool,
-    worker: AskedWorker,
+    link: LinkId,
+    name: String,
+    /// The replica that it would call, if it checks a model.
+    replica: String,
 }
 
 impl Coordinator {
@@ -81,7 +83,7 @@ impl Coordinator {
         let check = self.checks.get(id)?;
 
         let may_return = self.epoch > 1 && now.monotonic_ms < self.started_ms + RETURN_MS;
-        let is_awaited = |asked: &AskedWorker| asked.lease.is_some() && asked.part.answer.is_none();
+        let is_awaited = |asked: &AskedWorker| asked.part.answer.is_none();
 
         let refusal = match &check.question {
             CheckQuestion::Model(question) if check.asked.is_empty() => {
@@ -132,14 +134,10 @@ impl Coordinator {
             .asked
             .retain(|_, asked| asked.part.answer.is_some() || self.fleet.worker_on(asked.link).is_some());
 
-        for mut candidate in self.candidates_for(&check.question) {
-            if check.asked.contains_key(&candidate.subject) {
-                continue;
+        for candidate in self.candidates_for(&check.question) {
+            if let Entry::Vacant(unasked) = check.asked.entry(candidate.subject) {
+                unasked.insert(self.ask(candidate, check.question.clone(), effects));
             }
-            if candidate.can_check {
-                self.ask(&mut candidate.worker, check.question.clone(), effects);
-            }
-            check.asked.insert(candidate.subject, candidate.worker);
         }
 
         self.checks.insert(id, check);
@@ -178,17 +176,25 @@ impl Coordinator {
             .retain(|_, check| now.monotonic_ms < check.requested_ms + KEPT_MS);
     }
 
-    fn ask(&mut self, worker: &mut AskedWorker, mut question: CheckQuestion, effects: &mut Effects) {
+    fn ask(&mut self, worker: Candidate, mut question: CheckQuestion, effects: &mut Effects) -> AskedWorker {
         if let CheckQuestion::Model(question) = &mut question {
             question.endpoint.clone_from(&worker.replica);
         }
 
         let lease = self.next_lease();
-        worker.lease = Some(lease);
         effects.send(worker.link, CoordMsg::Check { lease, question });
+        AskedWorker {
+            link: worker.link,
+            lease,
+            replica: worker.replica,
+            part: WorkerAnswer {
+                worker: worker.name,
+                answer: None,
+            },
+        }
     }
 
-    /// Returns the workers that a question concerns, with those of older releases last.
+    /// Returns the workers that a question concerns.
     fn candidates_for(&self, question: &CheckQuestion) -> Vec<Candidate> {
         let mut candidates = Vec::new();
         for (link, hello) in self.fleet.generators() {
@@ -215,7 +221,6 @@ impl Coordinator {
             }
         }
 
-        candidates.sort_by_key(|candidate| !candidate.can_check);
         candidates
     }
 
@@ -230,7 +235,7 @@ impl Coordinator {
 
 impl AskedWorker {
     fn holds(&self, link: LinkId, lease: LeaseId) -> bool {
-        self.link == link && self.lease == Some(lease)
+        self.link == link && self.lease == lease
     }
 }
 
@@ -238,16 +243,9 @@ impl Candidate {
     fn new(subject: Subject, link: LinkId, hello: &Hello, replica: &str) -> Self {
         Self {
             subject,
-            can_check: hello.features.contains(&WorkerFeature::Checks),
-            worker: AskedWorker {
-                link,
-                lease: None,
-                replica: replica.to_owned(),
-                part: WorkerAnswer {
-                    worker: hello.name.clone(),
-                    answer: None,
-                },
-            },
+            link,
+            name: hello.name.clone(),
+            replica: replica.to_owned(),
         }
     }
 }

@@ -11,7 +11,7 @@ mod test_sets;
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::link::{EndpointOffer, Hello, endpoint_of};
-use roundhouse_proto::{Digest, Language, MethodId, ProcessId, Role, WorkerFeature, WorkerId};
+use roundhouse_proto::{Digest, Language, MethodId, ProcessId, Role, WorkerId};
 use strum::VariantArray;
 
 pub(crate) use self::matching::{JobDemand, WorkerLoad, WorkerMatch};
@@ -58,7 +58,6 @@ impl ConnectedWorker {
             JobRequirements::Session {
                 endpoint,
                 language,
-                feature,
                 method,
                 has_arguments,
             } => {
@@ -66,7 +65,6 @@ impl ConnectedWorker {
                     language == Language::Python3 || self.hello.session_languages.contains(&language);
 
                 knows_language
-                    && self.has(feature)
                     && method.is_none_or(|method| method.is_among(&self.hello.methods))
                     && (self.hello.allows_method_arguments || !has_arguments)
                     && endpoint.is_none_or(|name| self.replicas(name).next().is_some())
@@ -74,22 +72,14 @@ impl ConnectedWorker {
             JobRequirements::Evaluation {
                 language,
                 minor,
-                judge,
+                checkers,
             } => {
                 let has_version = |name| minor.is_none_or(|minor| interpreter::minor(name) == minor);
 
                 self.interpreters(language).any(has_version)
-                    && judge.language.is_none_or(|language| self.judges(language))
-                    && (self.hello.runs_interactors || !judge.is_interactive)
-                    && (self.hello.runs_checked_interactors || !judge.has_checked_interactor)
-                    && self.has(judge.functions)
+                    && checkers.is_none_or(|language| self.judges(language))
             }
         }
-    }
-
-    /// Whether the worker announced support for `feature`. Always true if `feature` is None.
-    fn has(&self, feature: Option<WorkerFeature>) -> bool {
-        feature.is_none_or(|feature| self.hello.features.contains(&feature))
     }
 
     /// Returns the replicas of an endpoint that the worker can reach and that have not rejected its key.
@@ -273,15 +263,13 @@ impl Fleet {
 
     /// Whether another process with the same worker id is connected.
     pub(crate) fn has_other_process(&self, hello: &Hello) -> bool {
-        match (self.process_of(hello.worker), hello.process) {
-            (Some(connected), Some(joining)) => connected != joining,
-            _ => false,
-        }
+        self.process_of(hello.worker)
+            .is_some_and(|connected| connected != hello.process)
     }
 
-    /// The process of a connected worker, if known.
+    /// The process of a worker, if it is connected.
     pub(crate) fn process_of(&self, worker: WorkerId) -> Option<ProcessId> {
-        self.workers.get(&worker)?.hello.process
+        Some(self.workers.get(&worker)?.hello.process)
     }
 
     /// Total slots that the worker on this link announced.

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::link::{CoordMsg, Hello, RunningLease};
-use roundhouse_proto::{LeaseId, Role, WorkerId};
+use roundhouse_proto::{CoordinatorId, LeaseId, Role, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -80,8 +80,7 @@ impl Coordinator {
             epoch: self.epoch,
             lease_ms: self.timing.silence_ms,
             ping_ms: self.timing.ping_ms,
-            coordinator: None,
-            watches_calls: true,
+            coordinator: CoordinatorId::PLACEHOLDER,
         };
         effects.send(link, welcome);
 
@@ -175,7 +174,7 @@ impl Coordinator {
                 continue;
             }
 
-            let is_same_process = is_of_link || (process.is_some() && lease.process == process);
+            let is_same_process = is_of_link || lease.process == process;
             let attempt = if is_same_process {
                 AttemptEnd::Missing
             } else {

@@ -5,9 +5,9 @@ use std::num::NonZeroU32;
 use roundhouse_core::run::CallLimits;
 use roundhouse_core::workers::checks::CheckId;
 use roundhouse_core::{Event, LinkId};
+use roundhouse_proto::LeaseId;
 use roundhouse_proto::check::{CheckAnswer, CheckProgress, CheckQuestion, ModelQuestion};
-use roundhouse_proto::link::{CallEnd, CoordMsg, Hello, WorkerMsg};
-use roundhouse_proto::{LeaseId, WorkerFeature};
+use roundhouse_proto::link::{CallEnd, CoordMsg, WorkerMsg};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -41,12 +41,6 @@ fn request() -> Event {
     }
 }
 
-fn checking(n: u8) -> Box<Hello> {
-    let mut hello = local(n, 1);
-    hello.features = vec![WorkerFeature::Checks];
-    hello
-}
-
 fn check(lease: LeaseId) -> CoordMsg {
     CoordMsg::Check {
         lease,
@@ -73,8 +67,8 @@ fn progress(bench: &TestBench) -> CheckProgress {
 #[test]
 fn one_worker_checks_a_server_and_another_takes_over() {
     let mut bench = TestBench::new();
-    bench.join_as(1, checking(1));
-    bench.join_as(2, checking(2));
+    bench.join_as(1, local(1, 1));
+    bench.join_as(2, local(2, 1));
     bench.expect(request(), &[], &[send(1, check(lease(1)))]);
     bench.expect_nothing(request());
 
@@ -85,16 +79,6 @@ fn one_worker_checks_a_server_and_another_takes_over() {
 
     bench.on(checked(2, lease(2)));
     assert!(!progress(&bench).is_pending);
-}
-
-#[test]
-fn older_worker_is_never_asked() {
-    let mut bench = TestBench::new();
-    bench.join_as(1, local(1, 1));
-    bench.expect_nothing(request());
-
-    let progress = progress(&bench);
-    assert!(!progress.is_pending && !progress.lacks_worker());
 }
 
 #[test]
@@ -114,7 +98,7 @@ fn check_is_waiting_work_until_its_client_leaves() {
 fn call_of_a_check_waits_for_the_limit() {
     let mut bench = TestBench::new();
     bench.on(submitted(&paid(1, |_| {})));
-    bench.join_as(1, checking(1));
+    bench.join_as(1, local(1, 1));
     bench.on(call_request(1, lease(1), 1));
 
     bench.on(request());

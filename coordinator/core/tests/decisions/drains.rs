@@ -79,7 +79,7 @@ fn drain_request_persists_until_worker_says_goodbye() {
 fn drain_request_does_not_apply_to_new_process() {
     let process = |n: u8| {
         let mut hello = hello(1, 1, 0);
-        hello.process = Some(roundhouse_proto::ProcessId(worker(n).0));
+        hello.process = roundhouse_proto::ProcessId(worker(n).0);
         hello
     };
     let mut bench = TestBench::new();

@@ -581,8 +581,7 @@ pub(crate) fn welcome(link: u64) -> Command {
         epoch: 1,
         lease_ms: 10_000,
         ping_ms: 2_000,
-        coordinator: None,
-        watches_calls: true,
+        coordinator: roundhouse_proto::CoordinatorId::PLACEHOLDER,
     };
     send(link, welcome)
 }
@@ -680,7 +679,7 @@ pub(crate) fn call_request(link: u64, of: LeaseId, call: u64) -> Event {
                 call,
                 speaker: Speaker::Coder,
                 prompt_tokens: 10,
-                max_tokens: None,
+                max_tokens: roundhouse_proto::Sampling::default().max_tokens,
                 has_begun: false,
             },
         },

@@ -9,7 +9,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::StallReason;
 use roundhouse_proto::link::Hello;
 use roundhouse_proto::{
-    Comparator, Digest, JobId, Language, Role, SessionEvent, TaskType, TestSeparation, Work, WorkerFeature,
+    Comparator, Digest, JobId, Language, Role, SessionEvent, TaskType, TestSeparation, Work,
 };
 
 use crate::expected::*;
@@ -219,13 +219,12 @@ fn other_languages_need_workers_that_support_them() {
     let spec = spec(1, |spec| spec.session.language = language);
     let mut bench = TestBench::new();
     bench.on(submitted(&spec));
-    // This worker runs an older release, which would reject a session in this language.
+    // This worker lacks the definition of the language.
     let effects = bench.join_as(1, hello(1, 1, 0));
     assert_eq!(granted(&effects), []);
     assert_eq!(
         StallReason::NoSessions { language }.to_string(),
-        "no generation worker can ask a model for programs in cpp: all are of an older release, or lack the \
-         definition of that language"
+        "no generation worker can ask a model for programs in cpp: all lack the definition of that language"
     );
     let mut knowing = hello(2, 1, 0);
     knowing.session_languages = vec![language];
@@ -246,104 +245,27 @@ fn other_languages_need_workers_that_support_them() {
 }
 
 #[test]
-fn interactive_problem_requires_interactor_support() {
-    let interactor = Comparator::Interactor {
-        program: Digest::compute(b"interactor"),
+fn one_worker_must_have_both_the_language_and_that_of_the_checker() {
+    let checker = Comparator::Testlib {
+        program: Digest::compute(b"checker"),
     };
-    let mut bench = generating(&spec(1, |spec| spec.problems[0].comparator = Some(interactor)));
+    let compiler = (Language::Cpp, "g++ 12.2.0".to_owned());
+    let mut bench = generating(&spec(1, |spec| spec.problems[0].comparator = Some(checker)));
     bench.join_as(2, with(2, &["CPython 3.11.7"]));
-    let finished = SessionEvent::Finished(with_program(1));
-    assert_eq!(
-        granted(&bench.on(session(1, generate(1), lease(1), 1, finished))),
-        []
-    );
-    assert_eq!(bench.view().stuck, [StallReason::NoCheckers]);
-    let mut newer = with(3, &["CPython 3.11.7"]);
-    newer.runs_interactors = true;
-    let effects = bench.join_as(3, newer);
-    assert_eq!(granted(&effects), [(3, evaluate(1))]);
-    assert!(matches!(&grants(&effects)[0].1.work, Work::Evaluate(work) if work.comparator == interactor));
-}
+    let mut without_python = with(3, &[]);
+    without_python.languages.push(compiler.clone());
+    bench.join_as(3, without_python);
 
-#[test]
-fn interactor_with_checker_needs_newer_worker() {
-    let both = Comparator::CheckedInteractor {
-        program: Digest::compute(b"both"),
-        has_cpp: false,
-    };
-    let mut bench = generating(&spec(1, |spec| spec.problems[0].comparator = Some(both)));
-    let mut join = |n, runs_checked_interactors| {
-        let mut hello = with(n, &["CPython 3.11.7"]);
-        (hello.runs_interactors, hello.runs_checked_interactors) = (true, runs_checked_interactors);
-        bench.join_as(u64::from(n), hello)
-    };
-    // If both workers qualified, the older one would win the tie.
-    join(2, false);
-    join(3, true);
     let finished = SessionEvent::Finished(with_program(1));
     let effects = bench.on(session(1, generate(1), lease(1), 1, finished));
-    assert_eq!(granted(&effects), [(3, evaluate(1))]);
-}
+    assert_eq!(granted(&effects), []);
+    assert_eq!(bench.view().stuck, [StallReason::NoCheckers]);
 
-#[test]
-fn function_task_requires_worker_feature() {
-    let with_harness = TaskType::from_entry_point(Some("f".to_owned()), Some(Digest::compute(b"harness")));
-    let separate = |task: &TaskType| task.clone().with_separation(TestSeparation::Separate);
-    for (task, feature) in [
-        (separate(&TaskType::function("f")), WorkerFeature::Separation),
-        (separate(&with_harness), WorkerFeature::Separation),
-        (with_harness, WorkerFeature::Harness),
-    ] {
-        let mut bench = generating(&spec(1, |spec| spec.problems[0].task = task.clone()));
-        let needs_separation = feature == WorkerFeature::Separation;
-        let mut older = with(2, &["CPython 3.11.7"]);
-        older
-            .features
-            .extend(needs_separation.then_some(WorkerFeature::Harness));
-        bench.join_as(2, older);
-        let finished = SessionEvent::Finished(with_program(1));
-        let effects = bench.on(session(1, generate(1), lease(1), 1, finished));
-        assert_eq!(granted(&effects), []);
-        assert_eq!(bench.view().stuck, [StallReason::NoFeature { feature }]);
-        let mut newer = with(3, &["CPython 3.11.7"]);
-        newer.features = vec![WorkerFeature::Harness, feature];
-        let effects = bench.join_as(3, newer);
-        assert_eq!(granted(&effects), [(3, evaluate(1))]);
-        assert!(matches!(&grants(&effects)[0].1.work, Work::Evaluate(work) if work.task == task));
-        assert_eq!(bench.view().stuck, []);
-    }
-}
-
-#[test]
-fn older_worker_never_gets_a_contest_package() {
-    assert_package_needs("package", WorkerFeature::Packages);
-    assert_package_needs("extended-package", WorkerFeature::PackagePrograms);
-    assert_package_needs("linked-package", WorkerFeature::PackagePrograms);
-}
-
-fn assert_package_needs(kind: &str, feature: WorkerFeature) {
-    let comparator: Comparator = format!("{kind}:{}", Digest::compute(b"rules"))
-        .parse()
-        .expect("the kind is valid");
-    let mut bench = generating(&spec(1, |spec| spec.problems[0].comparator = Some(comparator)));
-    let mut older = with(2, &["CPython 3.11.7"]);
-    older.features = vec![
-        WorkerFeature::Harness,
-        WorkerFeature::Separation,
-        WorkerFeature::JoinedTasks,
-        WorkerFeature::Packages,
-    ];
-    older.features.retain(|known| *known < feature);
-    bench.join_as(2, older);
-    let finished = SessionEvent::Finished(with_program(1));
-    assert_eq!(
-        granted(&bench.on(session(1, generate(1), lease(1), 1, finished))),
-        []
-    );
-    assert_eq!(bench.view().stuck, [StallReason::NoFeature { feature }]);
-    let mut newer = with(3, &["CPython 3.11.7"]);
-    newer.features = vec![feature];
-    assert_eq!(granted(&bench.join_as(3, newer)), [(3, evaluate(1))]);
+    let mut with_both = with(4, &["CPython 3.11.7"]);
+    with_both.languages.push(compiler);
+    let effects = bench.join_as(4, with_both);
+    assert_eq!(granted(&effects), [(4, evaluate(1))]);
+    assert!(matches!(&grants(&effects)[0].1.work, Work::Evaluate(work) if work.comparator == checker));
 }
 
 #[test]
@@ -352,20 +274,9 @@ fn round_tests_always_run_in_program_process() {
     let mut bench = generating(&spec(1, |spec| {
         spec.problems[0].task = joined.clone().with_separation(TestSeparation::Separate);
     }));
-    let mut hello = with(2, &["CPython 3.11.7"]);
-    hello.features = vec![WorkerFeature::Separation];
-    bench.join_as(2, hello);
+    bench.join_as(2, with(2, &["CPython 3.11.7"]));
     bench.sessions(1, lease(1), 1, &[coder_reply(1, 0)]);
     let effects = bench.on(session(1, generate(1), lease(1), 2, test_request(1, 0)));
     assert_eq!(granted(&effects), [(2, tests(1, 0))]);
     assert!(matches!(&grants(&effects)[0].1.work, Work::Evaluate(work) if work.task == joined));
-}
-
-#[test]
-fn older_worker_can_judge_a_plain_function_task() {
-    let mut bench = generating(&spec(1, |spec| spec.problems[0].task = TaskType::function("f")));
-    bench.join_as(2, with(2, &["CPython 3.11.7"]));
-    let finished = SessionEvent::Finished(with_program(1));
-    let effects = bench.on(session(1, generate(1), lease(1), 1, finished));
-    assert_eq!(granted(&effects), [(2, evaluate(1))]);
 }

@@ -146,7 +146,6 @@ fn submission_of_supplied_programs_stores_no_jobs() {
         matches!(
             effects.writes[..],
             [
-                StoreWrite::Schema(2),
                 StoreWrite::Run(_),
                 StoreWrite::Pending(PendingFile::Statements { .. })
             ]

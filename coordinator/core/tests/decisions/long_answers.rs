@@ -1,6 +1,5 @@
 //! Tests of the stop for long answers, in runs whose first wave does not end.
 
-use roundhouse_proto::WorkerFeature;
 use roundhouse_proto::link::{CallEnd, WorkerMsg};
 
 use crate::budgets::refused;
@@ -12,7 +11,6 @@ use crate::spec::*;
 fn without_budget() -> TestBench {
     let mut hello = local(1, 2);
     hello.endpoints[0].has_key = true;
-    hello.features = vec![WorkerFeature::LongReasoning];
 
     let mut bench = TestBench::new();
     bench.on(submitted(&paid(2, |spec| {

@@ -131,10 +131,3 @@ fn only_the_first_begun_answer_warns() {
     assert_eq!(warnings(&mut bench, timed_out(2, begun)), [expected]);
     assert!(warnings(&mut bench, timed_out(3, begun)).is_empty());
 }
-
-#[test]
-fn discarded_answer_of_older_worker_warns() {
-    let mut bench = calling();
-    bench.on(progressed(1, 5, 0));
-    assert_eq!(warnings(&mut bench, timed_out(1, None)).len(), 1);
-}

@@ -18,7 +18,6 @@ mod endpoints;
 mod expected;
 mod explaining;
 mod external_methods;
-mod features;
 mod figures;
 mod fleet;
 mod holding;

@@ -122,22 +122,6 @@ fn needed_api_does_not_depend_on_wording() {
 }
 
 #[test]
-fn older_worker_names_needed_api_in_reason() {
-    for (reason, api) in [
-        (
-            "it needs `--api chat`: it has no Messages API: 404",
-            Some(ApiFormat::Chat),
-        ),
-        ("it needs `--api completions`: 404", Some(ApiFormat::Completions)),
-        ("it needs `--api responses`: 404", Some(ApiFormat::Responses)),
-        ("it needs `--api messages`: 404", Some(ApiFormat::Messages)),
-        ("404: it needs `--api chat`: no", None),
-    ] {
-        assert_eq!(needed_api_after(reason, None), api);
-    }
-}
-
-#[test]
 fn session_switches_replica_during_an_outage() {
     let mut bench = TestBench::new();
     bench.on(submitted(&asking(1)));

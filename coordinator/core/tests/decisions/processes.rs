@@ -12,7 +12,7 @@ use crate::spec::*;
 fn process(n: u8) -> Box<Hello> {
     let mut hello = hello(1, 1, 0);
     // Any unique id will do.
-    hello.process = Some(ProcessId(worker(n).0));
+    hello.process = ProcessId(worker(n).0);
     hello
 }
 

@@ -59,7 +59,7 @@ fn wants(bench: &mut TestBench, of: LeaseId, call: u64) -> CoordMsg {
         call,
         speaker: speakers[call as usize % 2],
         prompt_tokens: 10,
-        max_tokens: None,
+        max_tokens: roundhouse_proto::Sampling::default().max_tokens,
         has_begun: false,
     };
     let effects = bench.on(Event::Received {

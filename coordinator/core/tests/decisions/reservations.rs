@@ -27,7 +27,7 @@ fn coder_call(call: u64) -> CallWanted {
         call,
         speaker: Speaker::Coder,
         prompt_tokens: 0,
-        max_tokens: Some(LIMIT),
+        max_tokens: LIMIT,
         has_begun: false,
     }
 }
@@ -40,8 +40,7 @@ pub(crate) fn wants(session: u64, call: u64) -> Event {
     wants_limit(session, call, LIMIT)
 }
 
-fn wants_limit(session: u64, call: u64, limit: u32) -> Event {
-    let max_tokens = Some(limit);
+fn wants_limit(session: u64, call: u64, max_tokens: u32) -> Event {
     request(
         1,
         lease(session),

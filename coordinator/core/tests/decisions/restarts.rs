@@ -227,3 +227,17 @@ fn older_run_stays_first_after_restart() {
     };
     assert_eq!((first(bench), first(restarted)), (expected, expected));
 }
+
+#[test]
+fn stored_run_keeps_the_former_limits_with_which_it_began() {
+    let spec = paid(1, |spec| spec.session.reasoning_max_tokens = Some(131_072));
+    let mut bench = TestBench::new();
+    bench.on(submitted(&spec));
+    let mut stored = FakeDisk::of(&bench.batches).stored();
+    stored.runs[0].has_former_limits = true;
+
+    let (coordinator, _) = start(stored, &[&spec]);
+
+    let view = coordinator.run_view(at(0), run()).expect("the run was stored");
+    assert_eq!(view.spec.session.reasoning_max_tokens, None);
+}

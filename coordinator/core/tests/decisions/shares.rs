@@ -121,7 +121,7 @@ fn workers_share_only_common_quotas() {
 }
 
 #[test]
-fn older_worker_shares_with_its_whole_host() {
+fn worker_with_unknown_cpus_shares_with_its_whole_host() {
     let mut bench = TestBench::new();
     let mut pinned = on_host("a", 4, 1, 8);
     pinned.cpu_limits.cpus = (4..8).collect();

@@ -295,8 +295,6 @@ pub(crate) fn given_up(attempts: u32, last: &str) -> Failure {
 /// Builds the `Hello` of worker `n` with the given numbers of generation and evaluation slots.
 pub(crate) fn hello(n: u8, generation: u32, evaluation: u32) -> Box<Hello> {
     Box::new(Hello {
-        protocol_min: 1,
-        protocol_max: 1,
         build: "0.1.0".to_owned(),
         worker: worker(n),
         name: format!("host {n}"),
@@ -313,13 +311,10 @@ pub(crate) fn hello(n: u8, generation: u32, evaluation: u32) -> Box<Hello> {
         endpoints: Vec::new(),
         time_limit_ms: None,
         test_sets: Vec::new(),
-        process: None,
+        process: roundhouse_proto::ProcessId(worker(n).0),
         session_languages: Vec::new(),
-        runs_interactors: false,
-        runs_checked_interactors: false,
         allows_method_arguments: false,
         libraries: None,
-        features: Vec::new(),
         methods: Vec::new(),
     })
 }

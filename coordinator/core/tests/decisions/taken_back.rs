@@ -12,7 +12,7 @@ use crate::spec::*;
 /// Builds the `Hello` of worker 1 with a fixed process id and the endpoint `local`.
 fn same_process(slots: u32) -> Box<Hello> {
     let mut hello = local(1, slots);
-    hello.process = Some(ProcessId(worker(7).0));
+    hello.process = ProcessId(worker(7).0);
     hello
 }
 

@@ -38,7 +38,7 @@ use super::summary::{SUMMARY_FILE, SummaryError, SummaryFile};
 use crate::model::provenance::RECORDED_PREFIX;
 use crate::model::summary::SCHEMA_VERSION;
 
-/// The newest format version. A recording is written with the oldest version that can represent its settings.
+/// The format version that is written. Earlier versions have the same form, with fewer settings.
 pub const FORMAT_VERSION: u64 = 3;
 
 /// The first line of a recording.
@@ -122,21 +122,6 @@ impl RecordedSettings {
             completion: session.completion.clone(),
             extraction: session.extraction,
             extraction_version: session.extraction_version,
-        }
-    }
-
-    /// Returns the format version that these settings require. A release that supports only version 1 would replay a
-    /// base model's responses as a conversation, ignore the extraction rule, and fail if a sampling parameter is
-    /// omitted. Version 2 lacks the rule `standalone`.
-    fn version(&self) -> u64 {
-        let has_all_sampling = self.sampling.temperature.is_some() && self.sampling.top_p.is_some();
-
-        if self.completion.is_none() && has_all_sampling && self.extraction.is_usual() {
-            1
-        } else if self.extraction == ExtractionRule::Standalone {
-            3
-        } else {
-            2
         }
     }
 }
@@ -248,7 +233,7 @@ impl RecordingPlan {
         let session = &spec.session;
         let settings = RecordedSettings::from_session(session);
         let head = RecordingHeader {
-            version: settings.version(),
+            version: FORMAT_VERSION,
             run_id: spec.run.to_string(),
             model: own_name(&session.model),
             model_for: own_names(&session.model_for),
@@ -324,7 +309,7 @@ impl RecordingPlan {
 
         Ok(Self {
             head: RecordingHeader {
-                version: provenance.settings.version(),
+                version: FORMAT_VERSION,
                 run_id: file.summary.run_id,
                 model: own_name(&provenance.model),
                 model_for: own_names(&provenance.model_for),

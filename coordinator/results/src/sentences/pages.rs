@@ -237,7 +237,6 @@ words! {
         calls_per_minute "每分钟调用上限" "Max calls/min",
         tokens_per_minute "每分钟 Token 上限" "Max tokens/min",
         backoff "退避" "Backoff",
-        older_coordinator "协调器版本较旧，不提供任务和限速的详情；请升级协调器。" "The coordinator is of an older release. Upgrade it to see jobs and rate limits.",
         no_answer "协调器没有响应，正在重试：{}" "No answer from the coordinator; trying again: {}",
         keys "q 退出   上/下 选择运行" "q quit   up/down select a run",
         active "进行中" "active",

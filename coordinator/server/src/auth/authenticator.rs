@@ -119,7 +119,7 @@ impl Authenticator {
         };
 
         let bearer = format!("Bearer {password}");
-        self.authenticate("/roundhouse.v1.Control/Fetch", Some(bearer.as_bytes()))
+        self.authenticate("/roundhouse.v1.ControlPlane/Fetch", Some(bearer.as_bytes()))
             .is_ok()
     }
 }
@@ -248,9 +248,9 @@ mod tests {
     use super::super::credentials::CredentialEntry;
     use super::*;
 
-    const SUBMIT: &str = "/roundhouse.v1.Control/Submit";
+    const SUBMIT: &str = "/roundhouse.v1.ControlPlane/Submit";
     const LINK: &str = "/roundhouse.v1.Link/Link";
-    const CANCEL: &str = "/roundhouse.v1.Control/Cancel";
+    const CANCEL: &str = "/roundhouse.v1.ControlPlane/Cancel";
 
     fn secret(n: u8) -> Credential {
         Credential::from_secret(&[n; 32])
@@ -327,12 +327,12 @@ mod tests {
             assert_eq!(code(SUBMIT, shown), Err(Code::Unauthenticated), "{shown:?}");
         }
         assert_eq!(
-            code("/roundhouse.v1.Control/Nothing", Some(&bearer(3))),
+            code("/roundhouse.v1.ControlPlane/Nothing", Some(&bearer(3))),
             Err(Code::Unimplemented)
         );
         // Unauthenticated callers do not learn which methods exist.
         assert_eq!(
-            code("/roundhouse.v1.Control/Nothing", None),
+            code("/roundhouse.v1.ControlPlane/Nothing", None),
             Err(Code::Unauthenticated)
         );
     }

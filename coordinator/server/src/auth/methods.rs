@@ -45,30 +45,45 @@ const METHODS: [(&str, AllowedCallers); 29] = [
     ("/roundhouse.v1.Blobs/Read", AllowedCallers::Everybody),
     ("/roundhouse.v1.Blobs/Write", AllowedCallers::Everybody),
     ("/roundhouse.v1.Blobs/WriteAll", AllowedCallers::Everybody),
-    ("/roundhouse.v1.Control/Submit", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/ResolveRun", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/ListRuns", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/GetRun", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/GetRunDetails", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/WatchRun", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/Retry", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/ListWorkers", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/CheckWorkers", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/InspectRun", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/NoteRepeat", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/SubmitComparison", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/GetComparison", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/Health", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/Fetch", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/ListProblems", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/Explain", AllowedCallers::Clients),
-    ("/roundhouse.v1.Control/Cancel", AllowedCallers::Owners),
-    ("/roundhouse.v1.Control/Pause", AllowedCallers::Owners),
-    ("/roundhouse.v1.Control/Resume", AllowedCallers::Owners),
-    ("/roundhouse.v1.Control/SetPriority", AllowedCallers::Admins),
-    ("/roundhouse.v1.Control/Drain", AllowedCallers::Admins),
-    ("/roundhouse.v1.Control/RemoveWorker", AllowedCallers::Admins),
-    ("/roundhouse.v1.Control/DeleteRun", AllowedCallers::Owners),
+    ("/roundhouse.v1.ControlPlane/Submit", AllowedCallers::Clients),
+    ("/roundhouse.v1.ControlPlane/ResolveRun", AllowedCallers::Clients),
+    ("/roundhouse.v1.ControlPlane/ListRuns", AllowedCallers::Clients),
+    ("/roundhouse.v1.ControlPlane/GetRun", AllowedCallers::Clients),
+    (
+        "/roundhouse.v1.ControlPlane/GetRunDetails",
+        AllowedCallers::Clients,
+    ),
+    ("/roundhouse.v1.ControlPlane/WatchRun", AllowedCallers::Clients),
+    ("/roundhouse.v1.ControlPlane/Retry", AllowedCallers::Clients),
+    ("/roundhouse.v1.ControlPlane/ListWorkers", AllowedCallers::Clients),
+    (
+        "/roundhouse.v1.ControlPlane/CheckWorkers",
+        AllowedCallers::Clients,
+    ),
+    ("/roundhouse.v1.ControlPlane/InspectRun", AllowedCallers::Clients),
+    ("/roundhouse.v1.ControlPlane/NoteRepeat", AllowedCallers::Clients),
+    (
+        "/roundhouse.v1.ControlPlane/SubmitComparison",
+        AllowedCallers::Clients,
+    ),
+    (
+        "/roundhouse.v1.ControlPlane/GetComparison",
+        AllowedCallers::Clients,
+    ),
+    ("/roundhouse.v1.ControlPlane/Health", AllowedCallers::Clients),
+    ("/roundhouse.v1.ControlPlane/Fetch", AllowedCallers::Clients),
+    (
+        "/roundhouse.v1.ControlPlane/ListProblems",
+        AllowedCallers::Clients,
+    ),
+    ("/roundhouse.v1.ControlPlane/Explain", AllowedCallers::Clients),
+    ("/roundhouse.v1.ControlPlane/Cancel", AllowedCallers::Owners),
+    ("/roundhouse.v1.ControlPlane/Pause", AllowedCallers::Owners),
+    ("/roundhouse.v1.ControlPlane/Resume", AllowedCallers::Owners),
+    ("/roundhouse.v1.ControlPlane/SetPriority", AllowedCallers::Admins),
+    ("/roundhouse.v1.ControlPlane/Drain", AllowedCallers::Admins),
+    ("/roundhouse.v1.ControlPlane/RemoveWorker", AllowedCallers::Admins),
+    ("/roundhouse.v1.ControlPlane/DeleteRun", AllowedCallers::Owners),
 ];
 
 /// Returns the roles that may call the method at `path`, or `None` if the method does not exist.
@@ -148,6 +163,6 @@ mod tests {
         let admins = may(CredentialRole::Admin);
         assert!(admins.contains(&"Cancel") && clients.iter().all(|method| admins.contains(method)));
         assert!(!admins.contains(&"Link"), "only workers receive jobs");
-        assert_eq!(callers("/roundhouse.v1.Control/Nothing"), None);
+        assert_eq!(callers("/roundhouse.v1.ControlPlane/Nothing"), None);
     }
 }

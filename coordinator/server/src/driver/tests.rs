@@ -118,8 +118,6 @@ fn joined(link: usize) -> Event {
     Event::Joined {
         link: LinkId(link as u64),
         hello: Box::new(Hello {
-            protocol_min: 1,
-            protocol_max: 1,
             build: "test".to_owned(),
             worker: WorkerId(Uuid::from_u128(link as u128)),
             name: "test".to_owned(),
@@ -133,13 +131,10 @@ fn joined(link: usize) -> Event {
             endpoints: Vec::new(),
             time_limit_ms: None,
             test_sets: Vec::new(),
-            process: None,
+            process: roundhouse_proto::ProcessId(uuid::Uuid::nil()),
             session_languages: Vec::new(),
-            runs_interactors: false,
-            runs_checked_interactors: false,
             allows_method_arguments: false,
             libraries: None,
-            features: Vec::new(),
             methods: Vec::new(),
         }),
     }

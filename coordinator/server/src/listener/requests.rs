@@ -1,4 +1,4 @@
-//! Authenticates each request and passes it to its service, with a timeout.
+//! Checks the protocol and the credential of each request, and passes it to its service, with a timeout.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -6,6 +6,8 @@ use std::time::Duration;
 use axum::response::IntoResponse;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use roundhouse_proto::protocol::CallerKind;
+use roundhouse_runtime::protocol;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
@@ -20,9 +22,11 @@ const LOG_TARGET: &str = "roundhouse_coordinator::server::listener::requests";
 
 /// The time allowed for a response to begin. It must cover the slowest request, which is deleting a large run.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The method through which a worker joins. Its handler checks the protocol.
+const LINK: &str = "/roundhouse.v1.Link/Link";
 /// The streaming methods, whose handlers apply their own timeouts.
 const STREAMS: [&str; 3] = [
-    "/roundhouse.v1.Link/Link",
+    LINK,
     "/roundhouse.v1.Blobs/Write",
     "/roundhouse.v1.Blobs/WriteAll",
 ];
@@ -52,6 +56,15 @@ impl RequestHandler {
         connection: ConnectionGuard,
         mut request: Request<Incoming>,
     ) -> Result<Response<Body>, Infallible> {
+        // This comes before the credential, whose rights are unknown for the methods of another release.
+        if self.peers == PeerKind::Programs && request.uri().path() != LINK {
+            let release = protocol::release_in(request.headers());
+            if let Err(status) = protocol::admit(&release, CallerKind::Client) {
+                tracing::info!(target: LOG_TARGET, %release, "request of another release refused");
+                return Ok(status.into_http());
+            }
+        }
+
         if let Some(authenticator) = self.authenticator {
             // Remove the header so that no service can log it.
             let authorization = request.headers_mut().remove(AUTHORIZATION);

@@ -35,7 +35,7 @@ use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::{FieldReader, v1};
 use roundhouse_results::writer::WriteErrors;
-use roundhouse_runtime::rpc::{control_server, invalid};
+use roundhouse_runtime::rpc::{control_plane_server, invalid};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_storage::registry::{ResultRetention, RunRegistry};
 use roundhouse_storage::store::StoreHealth;
@@ -247,7 +247,7 @@ fn parse_run_id(fields: FieldReader, run: &bytes::Bytes) -> Result<RunId, Status
 }
 
 #[tonic::async_trait]
-impl control_server::Control for ControlService {
+impl control_plane_server::ControlPlane for ControlService {
     type WatchRunStream = OutgoingStream<v1::RunUpdate>;
     type FetchStream = OutgoingStream<v1::FileChunk>;
 

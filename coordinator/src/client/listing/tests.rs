@@ -83,7 +83,7 @@ async fn client_sees_more_runs_than_one_page() {
     }
     assert_eq!(find(&client, "00000002").await.unwrap().run, finished.run);
 
-    // An older client asks for one page.
+    // A single page says that there are more.
     let request = v1::ListRunsRequest {
         limit: RUNS_MAX,
         ..Default::default()

@@ -10,7 +10,7 @@ use futures_util::{Stream, StreamExt, stream};
 use roundhouse_proto::wire::v1;
 use roundhouse_proto::{Digest, RunId};
 use roundhouse_runtime::rpc::blobs_server::{Blobs, BlobsServer};
-use roundhouse_runtime::rpc::control_server::{Control, ControlServer};
+use roundhouse_runtime::rpc::control_plane_server::{ControlPlane, ControlPlaneServer};
 use roundhouse_runtime::{CoordinatorAccess, CoordinatorAddress};
 use tempfile::TempDir;
 use tokio::net::UnixListener;
@@ -54,7 +54,6 @@ pub(crate) fn status(id: u128) -> v1::RunStatus {
         broken_tokens: 0,
         cost_may_be_incomplete: false,
         cost_micros: None,
-        limits_changed: false,
         experiment: None,
         active_ms: 61_500,
         started: "2026-02-09 15:30:45".to_owned(),
@@ -76,7 +75,7 @@ pub(crate) fn status(id: u128) -> v1::RunStatus {
         time_limit_warning: String::new(),
         caveats: Vec::new(),
         subdirectory: None,
-        evaluation_jobs_ready_n: Some(1),
+        evaluation_jobs_ready_n: 1,
     }
 }
 
@@ -96,7 +95,6 @@ fn worker(name: &str, roles: Vec<v1::RoleLoad>) -> v1::WorkerStatus {
         build: "0.1.0".to_owned(),
         roles,
         languages: Vec::new(),
-        more_languages: Vec::new(),
         isolation: None,
         cores: 4,
         endpoints: Vec::new(),
@@ -200,7 +198,7 @@ impl Fake {
         let serving = tokio::spawn(async move {
             tonic::transport::Server::builder()
                 .add_service(BlobsServer::new(service.clone()))
-                .add_service(ControlServer::new(service))
+                .add_service(ControlPlaneServer::new(service))
                 .serve_with_incoming(UnixListenerStream::new(listener))
                 .await
                 .unwrap();
@@ -371,7 +369,7 @@ impl Blobs for Service {
 }
 
 #[tonic::async_trait]
-impl Control for Service {
+impl ControlPlane for Service {
     type WatchRunStream = Outgoing<v1::RunUpdate>;
     type FetchStream = Outgoing<v1::FileChunk>;
 
@@ -388,11 +386,6 @@ impl Control for Service {
                 dir,
                 model_change: None,
             }));
-        }
-        if String::from_utf8_lossy(&known.blobs[&spec].0).contains("without_hidden_tests") {
-            return Err(Status::invalid_argument(
-                "unknown field `data_set.benchmark.without_hidden_tests[]`",
-            ));
         }
         if std::mem::take(&mut known.submitted_by_another) {
             let id = u128::from_be_bytes(request.run[..].try_into().unwrap());
@@ -413,12 +406,18 @@ impl Control for Service {
         }))
     }
 
-    /// The fake knows no owners, like an older coordinator.
+    /// The fake knows no owners, so every id stands for itself.
     async fn resolve_run(
         &self,
-        _: Request<v1::ResolveRunRequest>,
+        request: Request<v1::ResolveRunRequest>,
     ) -> Result<Response<v1::ResolveRunReply>, Status> {
-        Err(Status::unimplemented("unknown method"))
+        let run = request.into_inner().run;
+        Ok(Response::new(v1::ResolveRunReply {
+            status: self.status(&run).ok().map(Response::into_inner),
+            run,
+            memory_bytes: u64::MAX,
+            ..Default::default()
+        }))
     }
 
     async fn list_runs(
@@ -506,12 +505,11 @@ impl Control for Service {
         Ok(Response::new(v1::ListProblemsReply { problems }))
     }
 
-    /// Behaves like an older coordinator, which does not support this request.
     async fn get_run_details(
         &self,
         _: Request<v1::GetRunDetailsRequest>,
     ) -> Result<Response<v1::RunDetails>, Status> {
-        Err(Status::unimplemented(""))
+        Err(Status::not_found("the fake has no details"))
     }
 
     async fn explain(&self, _: Request<v1::ExplainRequest>) -> Result<Response<v1::ExplainReply>, Status> {

@@ -9,13 +9,13 @@ use crate::client::seen::{SeenRun, SeenWorker, SeenWorkerState};
 /// The label that marks a worker as running in an allocation. Its value is the allocation's id.
 pub(super) const LABEL: &str = "slurm_job";
 
-/// Returns the demand for workers with `role`, or `None` if the coordinator is too old to report it.
+/// Returns the demand for workers with `role`.
 pub(super) fn demand(
     role: Role,
     runs: &[SeenRun],
     workers: &[SeenWorker],
     waiting_check_count: u64,
-) -> Option<RoleDemand> {
+) -> RoleDemand {
     let mut demand = RoleDemand::default();
     if role == Role::Gen {
         demand.waiting = waiting_check_count;
@@ -23,7 +23,7 @@ pub(super) fn demand(
 
     // A paused run starts no jobs.
     for run in runs.iter().filter(|run| run.state == RunState::Active) {
-        let evaluations = run.evaluation_jobs_ready_n?;
+        let evaluations = run.evaluation_jobs_ready_n;
         demand.waiting += match role {
             Role::Gen => run.jobs_ready_n.saturating_sub(evaluations),
             Role::Eval => evaluations,
@@ -48,7 +48,7 @@ pub(super) fn demand(
         }
     }
 
-    Some(demand)
+    demand
 }
 
 #[cfg(test)]
@@ -63,10 +63,10 @@ mod tests {
     #[test]
     fn demand_counts_active_runs_and_available_workers() {
         let mut active = status(1);
-        (active.jobs_ready_n, active.evaluation_jobs_ready_n) = (7, Some(2));
+        (active.jobs_ready_n, active.evaluation_jobs_ready_n) = (7, 2);
         let mut paused = active.clone();
         paused.state = v1::RunState::Paused.into();
-        let runs = [active.clone(), paused].map(|status| SeenRun::try_from(status).unwrap());
+        let runs = [active, paused].map(|status| SeenRun::try_from(status).unwrap());
         let mut workers = fleet_of_three();
         workers[1].labels.insert(LABEL.to_owned(), "12".to_owned());
         let evaluation = RoleDemand {
@@ -75,15 +75,11 @@ mod tests {
             free: 1,
             joined: [(AllocationId(12), SlotOccupancy { slots: 2, busy: 1 })].into(),
         };
-        assert_eq!(demand(Role::Eval, &runs, &workers, 1), Some(evaluation));
+        assert_eq!(demand(Role::Eval, &runs, &workers, 1), evaluation);
         let generation = RoleDemand {
             waiting: 5 + 1,
             ..RoleDemand::default()
         };
-        assert_eq!(demand(Role::Gen, &runs, &workers, 1), Some(generation));
-
-        active.evaluation_jobs_ready_n = None;
-        let older = [SeenRun::try_from(active).unwrap()];
-        assert_eq!(demand(Role::Gen, &older, &workers, 1), None);
+        assert_eq!(demand(Role::Gen, &runs, &workers, 1), generation);
     }
 }

@@ -21,7 +21,7 @@ use crate::client::run_status::hint_status;
 use crate::client::seen::SeenRun;
 use crate::client::stored_runs::SubmitOutput;
 use crate::client::table::print_json_or;
-use crate::client::{ControlClient, CoordinatorConnection};
+use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{note, printing};
 use crate::execute::fleet::plan::built_run::BuiltRun;
@@ -100,7 +100,7 @@ pub(super) async fn retry(
 
 async fn failed(client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<FailedProblems> {
     let request = v1::ListProblemsRequest { run: run.run.into() };
-    let reply = client.call(ControlClient::list_problems, request).await?;
+    let reply = client.call(ControlPlaneClient::list_problems, request).await?;
 
     let fields = FieldReader::new("ProblemStatus");
     let mut failed = FailedProblems::default();

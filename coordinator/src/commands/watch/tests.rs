@@ -82,7 +82,7 @@ async fn runs_stay_visible_during_outage() {
     let mut board = DashboardData::first(&up, None).await.unwrap();
     let before = layout::plain(&board, ReportLanguage::En);
     assert!(
-        before.contains("> 00000001") && before.contains("older release"),
+        before.contains("> 00000001") && before.contains("the fake has no details"),
         "{before}"
     );
     board.refresh(&down).await;

@@ -81,8 +81,6 @@ pub(super) struct RunPreparer<'a> {
     started_unix_us: i64,
     /// Whether a driver starts each run at its time, in this process or in the coordinator.
     has_driver: bool,
-    /// Whether the coordinator is too old for the runs of an experiment to share single samples.
-    is_coordinator_old: bool,
     /// How many sessions an estimate expects to be active at a time.
     generation_slots: u32,
     unused: UnusedFlags,
@@ -102,18 +100,13 @@ impl<'a> RunPreparer<'a> {
         };
 
         let mut history = ExperimentHistory::default();
-        let mut is_coordinator_old = false;
-        let mut has_driver = matches!(request.output, FleetOutput::Follow | FleetOutput::Estimate);
+        let has_driver =
+            request.is_comparison() || matches!(request.output, FleetOutput::Follow | FleetOutput::Estimate);
         if request.is_experiment {
             history = ExperimentHistory::read(client, &request.subdirectory).await?;
             planner.continue_experiment(history.superseded.clone(), request.reuse);
-            let coordinator = client.abilities().await?;
-            has_driver |= coordinator.drives_comparisons && request.is_comparison();
-            is_coordinator_old = !coordinator.combines_samples;
-            if !is_coordinator_old {
-                planner.combine_samples();
-            }
-        } else if !request.subdirectory.is_empty() && client.abilities().await?.combines_samples {
+        }
+        if request.is_experiment || !request.subdirectory.is_empty() {
             planner.combine_samples();
         }
 
@@ -131,7 +124,6 @@ impl<'a> RunPreparer<'a> {
             offers: None,
             started_unix_us: stamp().unix_us,
             has_driver,
-            is_coordinator_old,
             generation_slots,
             unused: UnusedFlags::default(),
             limits: ComparisonLimits::default(),
@@ -170,9 +162,6 @@ impl<'a> RunPreparer<'a> {
     ) -> anyhow::Result<PlannedFleetRun> {
         wait_for(self.resolve_method(&mut run.options.method, messages))?;
         let mut built = self.build(&mut run, purpose, messages)?;
-        if self.is_coordinator_old && !self.planner.stored().is_empty() {
-            messages.note("this coordinator is of an older release, so only whole runs are reused");
-        }
 
         let again = if self.request.is_experiment {
             "add `--name NAME`"
@@ -235,9 +224,7 @@ impl<'a> RunPreparer<'a> {
     ) -> anyhow::Result<()> {
         let fleet = &mut self.planner;
         let output = self.request.output;
-        if output == FleetOutput::Estimate
-            || fleet.planner.kept_baselines(wanted, fleet.stored()).is_empty()
-            || !self.client.abilities().await?.checks_workers
+        if output == FleetOutput::Estimate || fleet.planner.kept_baselines(wanted, fleet.stored()).is_empty()
         {
             return Ok(());
         }
@@ -302,10 +289,6 @@ impl<'a> RunPreparer<'a> {
         let versions = self.history.versions_of(built.spec.session.method_name());
         let versions: Vec<RunId> = versions.map(|(run, _)| *run).collect();
         wait_for(self.planner.fetch(self.client, &built.spec, &versions))?;
-
-        if built.spec.session.reasoning_max_tokens.is_some() {
-            self.planner.has_older_fleet = !wait_for(self.client.abilities())?.allows_long_reasoning;
-        }
 
         let rebuild = |run: &RunRequest<Fleet>| {
             let mut built = BuiltRun::new(run, &inputs, &problems, &mut MessageList::default())?;

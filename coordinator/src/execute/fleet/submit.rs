@@ -24,7 +24,7 @@ use super::plan::PlannedFleetRun;
 use crate::client::run_status::{OUTDATED, REPLACED, is_cancelled_for_edit};
 use crate::client::seen::SeenRun;
 use crate::client::stored_runs::SubmitOutput;
-use crate::client::{ControlClient, CoordinatorConnection};
+use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::messages::{hint, note, notice, warning};
 use crate::request::{FleetRequest, Reuse};
 
@@ -89,10 +89,8 @@ impl<'a> Submitter<'a> {
 
         if run.step.is_new() && !spec.is_held {
             continue_source(self.client, spec).await?;
-            if self.client.abilities().await?.checks_workers {
-                let policy = WaitPolicy::for_command(self.request.output);
-                model_check::confirm(self.client, spec, SampleMix::from_step(&run.step), policy).await?;
-            }
+            let policy = WaitPolicy::for_command(self.request.output);
+            model_check::confirm(self.client, spec, SampleMix::from_step(&run.step), policy).await?;
         }
 
         let parts = std::mem::take(&mut built.parts);
@@ -133,7 +131,7 @@ impl<'a> Submitter<'a> {
 
         let new_count = runs.iter().filter(|run| !run.repeated).count() as u64;
         let resolved = self.client.resolve(first.run).await?;
-        let total = resolved.budget_run_count.unwrap_or(0);
+        let total = resolved.budget_run_count;
 
         let only_repeats = new_count == 0 && (total <= runs.len() as u64 || self.request.is_comparison());
         if total > new_count && !only_repeats {
@@ -155,8 +153,7 @@ async fn first_existing_run(
 ) -> anyhow::Result<Option<RunId>> {
     for run in runs {
         let resolved = client.resolve(run).await?;
-        // An older coordinator joins budgets by their names alone, and would refuse the field.
-        if resolved.known.is_some() && resolved.budget_run_count.is_some() {
+        if resolved.known.is_some() {
             return Ok(Some(resolved.run));
         }
     }
@@ -219,7 +216,7 @@ async fn note_repeat(client: &CoordinatorConnection, spec: &RunSpec) -> anyhow::
     let budget = shared_budget_of(spec);
     let version = spec.method_version.as_ref();
     let has_news = version.is_some() || budget != RunBudget::default();
-    if !has_news || !client.abilities().await?.checks_workers {
+    if !has_news {
         return Ok(());
     }
 
@@ -230,7 +227,7 @@ async fn note_repeat(client: &CoordinatorConnection, spec: &RunSpec) -> anyhow::
         budget_micros: budget.micros,
         budget_tokens: budget.tokens,
     };
-    let status = client.call(ControlClient::note_repeat, request).await?;
+    let status = client.call(ControlPlaneClient::note_repeat, request).await?;
     reopen_if_outdated(client, &status.try_into()?).await
 }
 
@@ -250,7 +247,7 @@ async fn share_snapshot(
                 source_ticket: Some(ticket.into()),
                 ..Default::default()
             };
-            client.call(ControlClient::note_repeat, request).await?;
+            client.call(ControlPlaneClient::note_repeat, request).await?;
         }
     }
     Ok(())
@@ -350,7 +347,7 @@ async fn set_budget(client: &CoordinatorConnection, run: RunId, budget: RunBudge
     };
     // Only an admin or the run's personal credential may change a budget.
     if budget != RunBudget::default()
-        && let Err(error) = client.call(ControlClient::resume, request).await
+        && let Err(error) = client.call(ControlPlaneClient::resume, request).await
     {
         warning!("run {} keeps the budget that it had: {error}", brief(run));
     }

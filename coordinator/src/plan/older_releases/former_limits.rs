@@ -21,8 +21,6 @@ pub(in crate::plan) enum FormerLimitsReason {
     SameRun,
     /// Its experiment began with them.
     Experiment,
-    /// The coordinator or a worker knows no others.
-    Fleet,
 }
 
 impl OlderRuns<'_> {
@@ -38,22 +36,14 @@ impl OlderRuns<'_> {
             FormerLimitsReason::SameRun | FormerLimitsReason::Experiment => messages.note(format!(
                 "this experiment keeps the token limits with which it began; to give a model that reasons more room, {again}"
             )),
-            FormerLimitsReason::Fleet => messages.note(
-                "the coordinator or a generation worker is of an older release, so a model that reasons gets at most \
-                 32,768 tokens",
-            ),
         }
     }
 
     pub(in crate::plan) fn reason_for_former_limits(&self, spec: &RunSpec) -> Option<FormerLimitsReason> {
         // A retry has the rule of the run that it retries.
         let rule = LimitRule::from_spec(spec);
-        if !rule.suits_model() || spec.parent.is_some() {
+        if !rule.suits_model() || spec.parent.is_some() || self.all().next().is_none() {
             return None;
-        }
-        let of_fleet = self.has_older_fleet.then_some(FormerLimitsReason::Fleet);
-        if self.all().next().is_none() {
-            return of_fleet;
         }
 
         let wanted = RunFingerprints::compute(spec);
@@ -61,15 +51,14 @@ impl OlderRuns<'_> {
             return (!same.limit_rule.suits_model()).then_some(FormerLimitsReason::SameRun);
         }
 
-        if matches!(self.scope, InheritanceScope::SameRun) {
-            of_fleet
-        } else if self.all().any(|run| run.limit_rule.suits_model()) {
-            None
-        } else if self.all().any(|run| shows_former_limits(run, rule)) {
-            Some(FormerLimitsReason::Experiment)
-        } else {
-            of_fleet
+        if matches!(self.scope, InheritanceScope::SameRun)
+            || self.all().any(|run| run.limit_rule.suits_model())
+        {
+            return None;
         }
+
+        let began_with_them = self.all().any(|run| shows_former_limits(run, rule));
+        began_with_them.then_some(FormerLimitsReason::Experiment)
     }
 }
 

@@ -27,11 +27,9 @@ use super::texts::{EncodedWrites, record_in};
 /// never removes.
 pub const RECORD_BYTES_MAX: usize = 8 * 1024;
 
-/// The newest schema version of keys and values. Increment it for any change that older code would misread.
-pub(super) const SCHEMA: u32 = 5;
-/// The version of a new store. [`StoreWrite::Schema`] raises it when the store first needs a newer one, so that older
-/// releases can open the store until then.
-pub(super) const SCHEMA_FIRST: u32 = 1;
+/// The version of keys and values, and of the specifications that they name. Increment it for any change that older code
+/// would misread. A store gets it with its first commit under this release.
+pub(super) const SCHEMA: u32 = 6;
 /// First byte of every value.
 const VALUE_VERSION: u8 = 1;
 
@@ -78,6 +76,11 @@ impl KeyChange {
             None => map.remove(&self.key),
         };
     }
+}
+
+/// Puts the write of this release's version before `writes`. As a write, it also reaches the journal, and so every backup.
+pub(super) fn with_version(writes: &[StoreWrite]) -> Vec<StoreWrite> {
+    [&[StoreWrite::Schema(SCHEMA)], writes].concat()
 }
 
 /// Returns the map changes for `writes`, in the same order. `keys` must return all keys in the map that start with a

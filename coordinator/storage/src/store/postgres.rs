@@ -99,6 +99,8 @@ struct StoreHandle {
 struct CommitConnection {
     connection: SqlConnection,
     last_commit: i64,
+    /// Whether a commit of this process has recorded this release's version.
+    has_stored_version: bool,
 }
 
 /// Shows the server's address, which never has a password.
@@ -125,6 +127,7 @@ impl PostgresStore {
         let commits = CommitConnection {
             connection: connection(STATEMENT_TIMEOUT),
             last_commit: 0,
+            has_stored_version: false,
         };
 
         Ok(Self(Arc::new(StoreHandle {
@@ -264,6 +267,14 @@ impl RecordStore for PostgresStore {
     }
 
     fn commit(&mut self, writes: &[StoreWrite]) -> Result<u64, StoreError> {
+        let versioned;
+        let writes = if self.0.commits.lock().has_stored_version {
+            writes
+        } else {
+            versioned = layout::with_version(writes);
+            &versioned
+        };
+
         let changes = layout::changes(&EncodedWrites::encode(writes)?, |prefix| {
             keys(&mut self.pooled(), prefix)
         })?;
@@ -291,6 +302,7 @@ impl RecordStore for PostgresStore {
         let CommitConnection {
             connection,
             last_commit,
+            has_stored_version,
         } = &mut *commits;
 
         // A large commit gets a connection of its own, which has a longer timeout.
@@ -307,6 +319,7 @@ impl RecordStore for PostgresStore {
                 connection.query(COMMIT, &[&self.holder(), &commit, &keys, &values, &removed_keys])?;
             if !fence.is_empty() {
                 *last_commit = commit;
+                *has_stored_version = true;
                 self.note_commit(commit);
                 return Ok(commit.cast_unsigned());
             }

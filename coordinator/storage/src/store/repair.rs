@@ -14,7 +14,7 @@ use roundhouse_core::record::{StoreWrite, StoredRecords};
 use roundhouse_proto::RunId;
 
 use super::journal::{self, JOURNAL_FILE, JournalLine, LastCommit};
-use super::layout::{self, COMMIT_KEY, SCHEMA_FIRST, SCHEMA_KEY};
+use super::layout::{self, COMMIT_KEY, SCHEMA, SCHEMA_KEY};
 use super::lock::DataDirLock;
 use super::postgres::StoreAddress;
 use super::replace::{OldDatabase, damaged_name, db_dir, replace};
@@ -98,7 +98,7 @@ pub fn repair(data_dir: &Path) -> Result<RepairOutcome, RepairError> {
     } = JournalContents::read(data_dir)?;
     entries
         .entry(SCHEMA_KEY.to_vec())
-        .or_insert(SCHEMA_FIRST.to_be_bytes().to_vec());
+        .or_insert(SCHEMA.to_be_bytes().to_vec());
     entries.insert(COMMIT_KEY.to_vec(), commit.to_be_bytes().to_vec());
 
     let name = damaged_name(data_dir);

@@ -24,7 +24,7 @@ use sled::IVec;
 use tracing::warn;
 
 use super::journal::{EventJournal, deletions};
-use super::layout::{self, COMMIT_KEY, SCHEMA, SCHEMA_FIRST, SCHEMA_KEY};
+use super::layout::{self, COMMIT_KEY, SCHEMA, SCHEMA_KEY};
 use super::lock::{DataDirLock, LOCK_PAUSE};
 use super::postgres::StoreAddress;
 use super::replace::{self, OldDatabase, bytes_of};
@@ -227,6 +227,12 @@ impl SledStore {
         })
     }
 
+    /// Whether a commit has recorded this release's version. A new database has it too, but its journal does not.
+    fn has_stored_version(&self) -> Result<bool, StoreError> {
+        let version = catch_sled_panic(&self.db_dir, || self.db.get(SCHEMA_KEY))?;
+        Ok(self.commit > 0 && version.is_some_and(|version| version == SCHEMA.to_be_bytes()))
+    }
+
     fn commit_changes(
         &mut self,
         commit: u64,
@@ -267,6 +273,14 @@ impl RecordStore for SledStore {
         if self.failed {
             return Err(StoreError::Closed);
         }
+
+        let versioned;
+        let writes = if self.has_stored_version()? {
+            writes
+        } else {
+            versioned = layout::with_version(writes);
+            &versioned
+        };
 
         let commit = self.commit + 1;
         let mut batch = sled::Batch::default();
@@ -382,7 +396,7 @@ fn check_schema(db: &sled::Db, db_dir: &Path) -> Result<u64, StoreError> {
         if catch_sled_panic(db_dir, || Ok(!db.is_empty()))? {
             return Err(damaged("its version is missing"));
         }
-        catch_sled_panic(db_dir, || db.insert(SCHEMA_KEY, &SCHEMA_FIRST.to_be_bytes()))?;
+        catch_sled_panic(db_dir, || db.insert(SCHEMA_KEY, &SCHEMA.to_be_bytes()))?;
         return Ok(0);
     };
 

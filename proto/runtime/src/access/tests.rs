@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
-use crate::rpc::control_client::ControlClient;
+use crate::rpc::control_plane_client::ControlPlaneClient;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -86,7 +86,7 @@ fn of_file(file: &tempfile::NamedTempFile) -> AccessOptions {
 /// Makes a request with an access file and returns the error status.
 async fn request_status(file: &AccessFile) -> Status {
     let (access, _) = CoordinatorAccess::from_options(&of_file(&written(file))).unwrap();
-    let asked = ControlClient::new(access.channel())
+    let asked = ControlPlaneClient::new(access.channel())
         .list_workers(ListWorkersRequest {})
         .await;
     asked.unwrap_err()

@@ -850,7 +850,7 @@ pub mod link_server {
     }
 }
 /// Generated client implementations.
-pub mod control_client {
+pub mod control_plane_client {
     #![allow(
         unused_variables,
         dead_code,
@@ -860,12 +860,13 @@ pub mod control_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The service that client commands call.
+    /// The service that client commands call. Each request names its protocol in a header. A coordinator up to release 0.9
+    /// would ignore that header, but it lacks a service of this name, and so does nothing for a newer client.
     #[derive(Debug, Clone)]
-    pub struct ControlClient<T> {
+    pub struct ControlPlaneClient<T> {
         inner: tonic::client::Grpc<T>,
     }
-    impl ControlClient<tonic::transport::Channel> {
+    impl ControlPlaneClient<tonic::transport::Channel> {
         /// Attempt to create a new client by connecting to a given endpoint.
         pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
         where
@@ -876,7 +877,7 @@ pub mod control_client {
             Ok(Self::new(conn))
         }
     }
-    impl<T> ControlClient<T>
+    impl<T> ControlPlaneClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
@@ -894,7 +895,7 @@ pub mod control_client {
         pub fn with_interceptor<F>(
             inner: T,
             interceptor: F,
-        ) -> ControlClient<InterceptedService<T, F>>
+        ) -> ControlPlaneClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
@@ -908,7 +909,7 @@ pub mod control_client {
                 http::Request<tonic::body::Body>,
             >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
-            ControlClient::new(InterceptedService::new(inner, interceptor))
+            ControlPlaneClient::new(InterceptedService::new(inner, interceptor))
         }
         /// Compress requests with the given encoding.
         ///
@@ -960,15 +961,14 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/Submit",
+                "/roundhouse.v1.ControlPlane/Submit",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "Submit"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "Submit"));
             self.inner.unary(req, path, codec).await
         }
-        /// Says which run an id stands for when the caller submits it, since another owner may have a run with that id. An
-        /// older coordinator does not implement this request.
+        /// Says which run an id stands for when the caller submits it, since another owner may have a run with that id.
         pub async fn resolve_run(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::ResolveRunRequest>,
@@ -986,11 +986,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/ResolveRun",
+                "/roundhouse.v1.ControlPlane/ResolveRun",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "ResolveRun"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "ResolveRun"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists runs, newest first.
@@ -1011,11 +1011,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/ListRuns",
+                "/roundhouse.v1.ControlPlane/ListRuns",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "ListRuns"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "ListRuns"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the status of a run.
@@ -1036,14 +1036,14 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/GetRun",
+                "/roundhouse.v1.ControlPlane/GetRun",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "GetRun"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "GetRun"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reports what a run is working on and waiting for. An older coordinator does not implement this request.
+        /// Reports what a run is working on and waiting for.
         pub async fn get_run_details(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::GetRunDetailsRequest>,
@@ -1061,11 +1061,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/GetRunDetails",
+                "/roundhouse.v1.ControlPlane/GetRunDetails",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "GetRunDetails"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "GetRunDetails"));
             self.inner.unary(req, path, codec).await
         }
         /// Streams the current state of a run, then every change until the run ends.
@@ -1086,11 +1086,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/WatchRun",
+                "/roundhouse.v1.ControlPlane/WatchRun",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "WatchRun"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "WatchRun"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Cancels a run. Settled results are kept, and the remaining problems are cancelled.
@@ -1111,11 +1111,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/Cancel",
+                "/roundhouse.v1.ControlPlane/Cancel",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "Cancel"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "Cancel"));
             self.inner.unary(req, path, codec).await
         }
         /// Requeues the problems of a run that ended with an infrastructure error or were cancelled. It also starts a held run
@@ -1137,11 +1137,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/Retry",
+                "/roundhouse.v1.ControlPlane/Retry",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "Retry"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "Retry"));
             self.inner.unary(req, path, codec).await
         }
         /// Pauses a run: no new jobs start, and jobs in flight finish.
@@ -1162,11 +1162,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/Pause",
+                "/roundhouse.v1.ControlPlane/Pause",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "Pause"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "Pause"));
             self.inner.unary(req, path, codec).await
         }
         /// Resumes a run that an operator paused, and changes its budget or its rate limits.
@@ -1187,11 +1187,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/Resume",
+                "/roundhouse.v1.ControlPlane/Resume",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "Resume"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "Resume"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the scheduling priority of a run relative to other runs.
@@ -1212,11 +1212,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/SetPriority",
+                "/roundhouse.v1.ControlPlane/SetPriority",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "SetPriority"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "SetPriority"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the problems of a run.
@@ -1237,11 +1237,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/ListProblems",
+                "/roundhouse.v1.ControlPlane/ListProblems",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "ListProblems"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "ListProblems"));
             self.inner.unary(req, path, codec).await
         }
         /// Explains why a problem's jobs are waiting, which workers hold them, or how they ended.
@@ -1262,11 +1262,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/Explain",
+                "/roundhouse.v1.ControlPlane/Explain",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "Explain"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "Explain"));
             self.inner.unary(req, path, codec).await
         }
         /// Tells a worker to accept no new jobs and to exit once it is idle, or cancels that request.
@@ -1287,11 +1287,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/Drain",
+                "/roundhouse.v1.ControlPlane/Drain",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "Drain"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "Drain"));
             self.inner.unary(req, path, codec).await
         }
         /// Declares a disconnected worker dead, so that its jobs are reassigned immediately.
@@ -1312,11 +1312,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/RemoveWorker",
+                "/roundhouse.v1.ControlPlane/RemoveWorker",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "RemoveWorker"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "RemoveWorker"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes a finished run and all of its stored state.
@@ -1337,11 +1337,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/DeleteRun",
+                "/roundhouse.v1.ControlPlane/DeleteRun",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "DeleteRun"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "DeleteRun"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the workers of the fleet.
@@ -1362,15 +1362,15 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/ListWorkers",
+                "/roundhouse.v1.ControlPlane/ListWorkers",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "ListWorkers"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "ListWorkers"));
             self.inner.unary(req, path, codec).await
         }
         /// Begins a check by the generation workers, or reports its progress. The coordinator forgets a check unless the client
-        /// repeats the request within 15 seconds. An older coordinator does not implement this request.
+        /// repeats the request within 15 seconds.
         pub async fn check_workers(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::CheckWorkersRequest>,
@@ -1388,15 +1388,14 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/CheckWorkers",
+                "/roundhouse.v1.ControlPlane/CheckWorkers",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "CheckWorkers"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "CheckWorkers"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reports which files a run's samples have read, and which models have answered them. An older coordinator does not
-        /// implement this request.
+        /// Reports which files a run's samples have read, and which models have answered them.
         pub async fn inspect_run(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::InspectRunRequest>,
@@ -1414,14 +1413,14 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/InspectRun",
+                "/roundhouse.v1.ControlPlane/InspectRun",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "InspectRun"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "InspectRun"));
             self.inner.unary(req, path, codec).await
         }
-        /// Notes that a repeated command has chosen an existing run. An older coordinator does not implement this request.
+        /// Notes that a repeated command has chosen an existing run.
         pub async fn note_repeat(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::NoteRepeatRequest>,
@@ -1439,15 +1438,15 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/NoteRepeat",
+                "/roundhouse.v1.ControlPlane/NoteRepeat",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "NoteRepeat"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "NoteRepeat"));
             self.inner.unary(req, path, codec).await
         }
         /// Has the coordinator finish a comparison whose runs are submitted. While it is working on the same one, a repeat
-        /// changes nothing. An older coordinator does not implement this request.
+        /// changes nothing.
         pub async fn submit_comparison(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::SubmitComparisonRequest>,
@@ -1465,14 +1464,16 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/SubmitComparison",
+                "/roundhouse.v1.ControlPlane/SubmitComparison",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "SubmitComparison"));
+                .insert(
+                    GrpcMethod::new("roundhouse.v1.ControlPlane", "SubmitComparison"),
+                );
             self.inner.unary(req, path, codec).await
         }
-        /// Reports the progress of a comparison. An older coordinator does not implement this request.
+        /// Reports the progress of a comparison.
         pub async fn get_comparison(
             &mut self,
             request: impl tonic::IntoRequest<crate::wire::v1::GetComparisonRequest>,
@@ -1490,11 +1491,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/GetComparison",
+                "/roundhouse.v1.ControlPlane/GetComparison",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "GetComparison"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "GetComparison"));
             self.inner.unary(req, path, codec).await
         }
         /// Reports whether the coordinator is healthy.
@@ -1515,11 +1516,11 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/Health",
+                "/roundhouse.v1.ControlPlane/Health",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "Health"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "Health"));
             self.inner.unary(req, path, codec).await
         }
         /// Streams the files of a run directory in chunks, sorted by path.
@@ -1540,17 +1541,17 @@ pub mod control_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/roundhouse.v1.Control/Fetch",
+                "/roundhouse.v1.ControlPlane/Fetch",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("roundhouse.v1.Control", "Fetch"));
+                .insert(GrpcMethod::new("roundhouse.v1.ControlPlane", "Fetch"));
             self.inner.server_streaming(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
-pub mod control_server {
+pub mod control_plane_server {
     #![allow(
         unused_variables,
         dead_code,
@@ -1559,9 +1560,9 @@ pub mod control_server {
         clippy::let_unit_value,
     )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with ControlServer.
+    /// Generated trait containing gRPC methods that should be implemented for use with ControlPlaneServer.
     #[async_trait]
-    pub trait Control: std::marker::Send + std::marker::Sync + 'static {
+    pub trait ControlPlane: std::marker::Send + std::marker::Sync + 'static {
         /// Submits a run. The blobs that it references must already be stored. A repeat with the same run id refers to the
         /// same run.
         async fn submit(
@@ -1571,8 +1572,7 @@ pub mod control_server {
             tonic::Response<crate::wire::v1::SubmitReply>,
             tonic::Status,
         >;
-        /// Says which run an id stands for when the caller submits it, since another owner may have a run with that id. An
-        /// older coordinator does not implement this request.
+        /// Says which run an id stands for when the caller submits it, since another owner may have a run with that id.
         async fn resolve_run(
             &self,
             request: tonic::Request<crate::wire::v1::ResolveRunRequest>,
@@ -1596,7 +1596,7 @@ pub mod control_server {
             tonic::Response<crate::wire::v1::RunStatus>,
             tonic::Status,
         >;
-        /// Reports what a run is working on and waiting for. An older coordinator does not implement this request.
+        /// Reports what a run is working on and waiting for.
         async fn get_run_details(
             &self,
             request: tonic::Request<crate::wire::v1::GetRunDetailsRequest>,
@@ -1705,7 +1705,7 @@ pub mod control_server {
             tonic::Status,
         >;
         /// Begins a check by the generation workers, or reports its progress. The coordinator forgets a check unless the client
-        /// repeats the request within 15 seconds. An older coordinator does not implement this request.
+        /// repeats the request within 15 seconds.
         async fn check_workers(
             &self,
             request: tonic::Request<crate::wire::v1::CheckWorkersRequest>,
@@ -1713,8 +1713,7 @@ pub mod control_server {
             tonic::Response<crate::wire::v1::CheckWorkersReply>,
             tonic::Status,
         >;
-        /// Reports which files a run's samples have read, and which models have answered them. An older coordinator does not
-        /// implement this request.
+        /// Reports which files a run's samples have read, and which models have answered them.
         async fn inspect_run(
             &self,
             request: tonic::Request<crate::wire::v1::InspectRunRequest>,
@@ -1722,7 +1721,7 @@ pub mod control_server {
             tonic::Response<crate::wire::v1::InspectRunReply>,
             tonic::Status,
         >;
-        /// Notes that a repeated command has chosen an existing run. An older coordinator does not implement this request.
+        /// Notes that a repeated command has chosen an existing run.
         async fn note_repeat(
             &self,
             request: tonic::Request<crate::wire::v1::NoteRepeatRequest>,
@@ -1731,7 +1730,7 @@ pub mod control_server {
             tonic::Status,
         >;
         /// Has the coordinator finish a comparison whose runs are submitted. While it is working on the same one, a repeat
-        /// changes nothing. An older coordinator does not implement this request.
+        /// changes nothing.
         async fn submit_comparison(
             &self,
             request: tonic::Request<crate::wire::v1::SubmitComparisonRequest>,
@@ -1739,7 +1738,7 @@ pub mod control_server {
             tonic::Response<crate::wire::v1::SubmitComparisonReply>,
             tonic::Status,
         >;
-        /// Reports the progress of a comparison. An older coordinator does not implement this request.
+        /// Reports the progress of a comparison.
         async fn get_comparison(
             &self,
             request: tonic::Request<crate::wire::v1::GetComparisonRequest>,
@@ -1767,16 +1766,17 @@ pub mod control_server {
             request: tonic::Request<crate::wire::v1::FetchRequest>,
         ) -> std::result::Result<tonic::Response<Self::FetchStream>, tonic::Status>;
     }
-    /// The service that client commands call.
+    /// The service that client commands call. Each request names its protocol in a header. A coordinator up to release 0.9
+    /// would ignore that header, but it lacks a service of this name, and so does nothing for a newer client.
     #[derive(Debug)]
-    pub struct ControlServer<T> {
+    pub struct ControlPlaneServer<T> {
         inner: Arc<T>,
         accept_compression_encodings: EnabledCompressionEncodings,
         send_compression_encodings: EnabledCompressionEncodings,
         max_decoding_message_size: Option<usize>,
         max_encoding_message_size: Option<usize>,
     }
-    impl<T> ControlServer<T> {
+    impl<T> ControlPlaneServer<T> {
         pub fn new(inner: T) -> Self {
             Self::from_arc(Arc::new(inner))
         }
@@ -1827,9 +1827,9 @@ pub mod control_server {
             self
         }
     }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ControlServer<T>
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ControlPlaneServer<T>
     where
-        T: Control,
+        T: ControlPlane,
         B: Body + std::marker::Send + 'static,
         B::Error: Into<StdError> + std::marker::Send + 'static,
     {
@@ -1844,11 +1844,11 @@ pub mod control_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/roundhouse.v1.Control/Submit" => {
+                "/roundhouse.v1.ControlPlane/Submit" => {
                     #[allow(non_camel_case_types)]
-                    struct SubmitSvc<T: Control>(pub Arc<T>);
+                    struct SubmitSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::SubmitRequest>
                     for SubmitSvc<T> {
                         type Response = crate::wire::v1::SubmitReply;
@@ -1862,7 +1862,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::submit(&inner, request).await
+                                <T as ControlPlane>::submit(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -1889,11 +1889,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/ResolveRun" => {
+                "/roundhouse.v1.ControlPlane/ResolveRun" => {
                     #[allow(non_camel_case_types)]
-                    struct ResolveRunSvc<T: Control>(pub Arc<T>);
+                    struct ResolveRunSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::ResolveRunRequest>
                     for ResolveRunSvc<T> {
                         type Response = crate::wire::v1::ResolveRunReply;
@@ -1907,7 +1907,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::resolve_run(&inner, request).await
+                                <T as ControlPlane>::resolve_run(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -1934,11 +1934,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/ListRuns" => {
+                "/roundhouse.v1.ControlPlane/ListRuns" => {
                     #[allow(non_camel_case_types)]
-                    struct ListRunsSvc<T: Control>(pub Arc<T>);
+                    struct ListRunsSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::ListRunsRequest>
                     for ListRunsSvc<T> {
                         type Response = crate::wire::v1::ListRunsReply;
@@ -1952,7 +1952,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::list_runs(&inner, request).await
+                                <T as ControlPlane>::list_runs(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -1979,11 +1979,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/GetRun" => {
+                "/roundhouse.v1.ControlPlane/GetRun" => {
                     #[allow(non_camel_case_types)]
-                    struct GetRunSvc<T: Control>(pub Arc<T>);
+                    struct GetRunSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::GetRunRequest>
                     for GetRunSvc<T> {
                         type Response = crate::wire::v1::RunStatus;
@@ -1997,7 +1997,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::get_run(&inner, request).await
+                                <T as ControlPlane>::get_run(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2024,11 +2024,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/GetRunDetails" => {
+                "/roundhouse.v1.ControlPlane/GetRunDetails" => {
                     #[allow(non_camel_case_types)]
-                    struct GetRunDetailsSvc<T: Control>(pub Arc<T>);
+                    struct GetRunDetailsSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::GetRunDetailsRequest>
                     for GetRunDetailsSvc<T> {
                         type Response = crate::wire::v1::RunDetails;
@@ -2044,7 +2044,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::get_run_details(&inner, request).await
+                                <T as ControlPlane>::get_run_details(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2071,11 +2071,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/WatchRun" => {
+                "/roundhouse.v1.ControlPlane/WatchRun" => {
                     #[allow(non_camel_case_types)]
-                    struct WatchRunSvc<T: Control>(pub Arc<T>);
+                    struct WatchRunSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::ServerStreamingService<
                         crate::wire::v1::WatchRunRequest,
                     > for WatchRunSvc<T> {
@@ -2091,7 +2091,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::watch_run(&inner, request).await
+                                <T as ControlPlane>::watch_run(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2118,11 +2118,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/Cancel" => {
+                "/roundhouse.v1.ControlPlane/Cancel" => {
                     #[allow(non_camel_case_types)]
-                    struct CancelSvc<T: Control>(pub Arc<T>);
+                    struct CancelSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::CancelRequest>
                     for CancelSvc<T> {
                         type Response = crate::wire::v1::RunStatus;
@@ -2136,7 +2136,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::cancel(&inner, request).await
+                                <T as ControlPlane>::cancel(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2163,11 +2163,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/Retry" => {
+                "/roundhouse.v1.ControlPlane/Retry" => {
                     #[allow(non_camel_case_types)]
-                    struct RetrySvc<T: Control>(pub Arc<T>);
+                    struct RetrySvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::RetryRequest>
                     for RetrySvc<T> {
                         type Response = crate::wire::v1::RetryReply;
@@ -2181,7 +2181,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::retry(&inner, request).await
+                                <T as ControlPlane>::retry(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2208,11 +2208,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/Pause" => {
+                "/roundhouse.v1.ControlPlane/Pause" => {
                     #[allow(non_camel_case_types)]
-                    struct PauseSvc<T: Control>(pub Arc<T>);
+                    struct PauseSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::PauseRequest>
                     for PauseSvc<T> {
                         type Response = crate::wire::v1::RunStatus;
@@ -2226,7 +2226,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::pause(&inner, request).await
+                                <T as ControlPlane>::pause(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2253,11 +2253,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/Resume" => {
+                "/roundhouse.v1.ControlPlane/Resume" => {
                     #[allow(non_camel_case_types)]
-                    struct ResumeSvc<T: Control>(pub Arc<T>);
+                    struct ResumeSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::ResumeRequest>
                     for ResumeSvc<T> {
                         type Response = crate::wire::v1::RunStatus;
@@ -2271,7 +2271,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::resume(&inner, request).await
+                                <T as ControlPlane>::resume(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2298,11 +2298,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/SetPriority" => {
+                "/roundhouse.v1.ControlPlane/SetPriority" => {
                     #[allow(non_camel_case_types)]
-                    struct SetPrioritySvc<T: Control>(pub Arc<T>);
+                    struct SetPrioritySvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::SetPriorityRequest>
                     for SetPrioritySvc<T> {
                         type Response = crate::wire::v1::RunStatus;
@@ -2316,7 +2316,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::set_priority(&inner, request).await
+                                <T as ControlPlane>::set_priority(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2343,11 +2343,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/ListProblems" => {
+                "/roundhouse.v1.ControlPlane/ListProblems" => {
                     #[allow(non_camel_case_types)]
-                    struct ListProblemsSvc<T: Control>(pub Arc<T>);
+                    struct ListProblemsSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::ListProblemsRequest>
                     for ListProblemsSvc<T> {
                         type Response = crate::wire::v1::ListProblemsReply;
@@ -2361,7 +2361,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::list_problems(&inner, request).await
+                                <T as ControlPlane>::list_problems(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2388,11 +2388,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/Explain" => {
+                "/roundhouse.v1.ControlPlane/Explain" => {
                     #[allow(non_camel_case_types)]
-                    struct ExplainSvc<T: Control>(pub Arc<T>);
+                    struct ExplainSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::ExplainRequest>
                     for ExplainSvc<T> {
                         type Response = crate::wire::v1::ExplainReply;
@@ -2406,7 +2406,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::explain(&inner, request).await
+                                <T as ControlPlane>::explain(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2433,11 +2433,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/Drain" => {
+                "/roundhouse.v1.ControlPlane/Drain" => {
                     #[allow(non_camel_case_types)]
-                    struct DrainSvc<T: Control>(pub Arc<T>);
+                    struct DrainSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::DrainRequest>
                     for DrainSvc<T> {
                         type Response = crate::wire::v1::WorkerStatus;
@@ -2451,7 +2451,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::drain(&inner, request).await
+                                <T as ControlPlane>::drain(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2478,11 +2478,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/RemoveWorker" => {
+                "/roundhouse.v1.ControlPlane/RemoveWorker" => {
                     #[allow(non_camel_case_types)]
-                    struct RemoveWorkerSvc<T: Control>(pub Arc<T>);
+                    struct RemoveWorkerSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::RemoveWorkerRequest>
                     for RemoveWorkerSvc<T> {
                         type Response = crate::wire::v1::RemoveWorkerReply;
@@ -2496,7 +2496,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::remove_worker(&inner, request).await
+                                <T as ControlPlane>::remove_worker(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2523,11 +2523,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/DeleteRun" => {
+                "/roundhouse.v1.ControlPlane/DeleteRun" => {
                     #[allow(non_camel_case_types)]
-                    struct DeleteRunSvc<T: Control>(pub Arc<T>);
+                    struct DeleteRunSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::DeleteRunRequest>
                     for DeleteRunSvc<T> {
                         type Response = crate::wire::v1::DeleteRunReply;
@@ -2541,7 +2541,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::delete_run(&inner, request).await
+                                <T as ControlPlane>::delete_run(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2568,11 +2568,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/ListWorkers" => {
+                "/roundhouse.v1.ControlPlane/ListWorkers" => {
                     #[allow(non_camel_case_types)]
-                    struct ListWorkersSvc<T: Control>(pub Arc<T>);
+                    struct ListWorkersSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::ListWorkersRequest>
                     for ListWorkersSvc<T> {
                         type Response = crate::wire::v1::ListWorkersReply;
@@ -2586,7 +2586,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::list_workers(&inner, request).await
+                                <T as ControlPlane>::list_workers(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2613,11 +2613,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/CheckWorkers" => {
+                "/roundhouse.v1.ControlPlane/CheckWorkers" => {
                     #[allow(non_camel_case_types)]
-                    struct CheckWorkersSvc<T: Control>(pub Arc<T>);
+                    struct CheckWorkersSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::CheckWorkersRequest>
                     for CheckWorkersSvc<T> {
                         type Response = crate::wire::v1::CheckWorkersReply;
@@ -2631,7 +2631,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::check_workers(&inner, request).await
+                                <T as ControlPlane>::check_workers(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2658,11 +2658,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/InspectRun" => {
+                "/roundhouse.v1.ControlPlane/InspectRun" => {
                     #[allow(non_camel_case_types)]
-                    struct InspectRunSvc<T: Control>(pub Arc<T>);
+                    struct InspectRunSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::InspectRunRequest>
                     for InspectRunSvc<T> {
                         type Response = crate::wire::v1::InspectRunReply;
@@ -2676,7 +2676,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::inspect_run(&inner, request).await
+                                <T as ControlPlane>::inspect_run(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2703,11 +2703,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/NoteRepeat" => {
+                "/roundhouse.v1.ControlPlane/NoteRepeat" => {
                     #[allow(non_camel_case_types)]
-                    struct NoteRepeatSvc<T: Control>(pub Arc<T>);
+                    struct NoteRepeatSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::NoteRepeatRequest>
                     for NoteRepeatSvc<T> {
                         type Response = crate::wire::v1::RunStatus;
@@ -2721,7 +2721,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::note_repeat(&inner, request).await
+                                <T as ControlPlane>::note_repeat(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2748,11 +2748,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/SubmitComparison" => {
+                "/roundhouse.v1.ControlPlane/SubmitComparison" => {
                     #[allow(non_camel_case_types)]
-                    struct SubmitComparisonSvc<T: Control>(pub Arc<T>);
+                    struct SubmitComparisonSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<
                         crate::wire::v1::SubmitComparisonRequest,
                     > for SubmitComparisonSvc<T> {
@@ -2769,7 +2769,8 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::submit_comparison(&inner, request).await
+                                <T as ControlPlane>::submit_comparison(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -2796,11 +2797,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/GetComparison" => {
+                "/roundhouse.v1.ControlPlane/GetComparison" => {
                     #[allow(non_camel_case_types)]
-                    struct GetComparisonSvc<T: Control>(pub Arc<T>);
+                    struct GetComparisonSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::GetComparisonRequest>
                     for GetComparisonSvc<T> {
                         type Response = crate::wire::v1::GetComparisonReply;
@@ -2816,7 +2817,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::get_comparison(&inner, request).await
+                                <T as ControlPlane>::get_comparison(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2843,11 +2844,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/Health" => {
+                "/roundhouse.v1.ControlPlane/Health" => {
                     #[allow(non_camel_case_types)]
-                    struct HealthSvc<T: Control>(pub Arc<T>);
+                    struct HealthSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::UnaryService<crate::wire::v1::HealthRequest>
                     for HealthSvc<T> {
                         type Response = crate::wire::v1::HealthReply;
@@ -2861,7 +2862,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::health(&inner, request).await
+                                <T as ControlPlane>::health(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2888,11 +2889,11 @@ pub mod control_server {
                     };
                     Box::pin(fut)
                 }
-                "/roundhouse.v1.Control/Fetch" => {
+                "/roundhouse.v1.ControlPlane/Fetch" => {
                     #[allow(non_camel_case_types)]
-                    struct FetchSvc<T: Control>(pub Arc<T>);
+                    struct FetchSvc<T: ControlPlane>(pub Arc<T>);
                     impl<
-                        T: Control,
+                        T: ControlPlane,
                     > tonic::server::ServerStreamingService<
                         crate::wire::v1::FetchRequest,
                     > for FetchSvc<T> {
@@ -2908,7 +2909,7 @@ pub mod control_server {
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Control>::fetch(&inner, request).await
+                                <T as ControlPlane>::fetch(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -2957,7 +2958,7 @@ pub mod control_server {
             }
         }
     }
-    impl<T> Clone for ControlServer<T> {
+    impl<T> Clone for ControlPlaneServer<T> {
         fn clone(&self) -> Self {
             let inner = self.inner.clone();
             Self {
@@ -2970,8 +2971,8 @@ pub mod control_server {
         }
     }
     /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "roundhouse.v1.Control";
-    impl<T> tonic::server::NamedService for ControlServer<T> {
+    pub const SERVICE_NAME: &str = "roundhouse.v1.ControlPlane";
+    impl<T> tonic::server::NamedService for ControlPlaneServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -15,14 +15,9 @@ oneof! {
         epoch: number_from_1,
         lease_ms,
         ping_ms,
-        coordinator: optional(part),
-        watches_calls,
+        coordinator: part,
     }),
-    Reject(Reject {
-        protocol_min: number_from_1,
-        protocol_max: at_least(protocol_min),
-        reason: reason,
-    }),
+    Reject(Reject { reason: reason }),
     Jobs(Jobs { grants: each(GRANTS_MAX) }) => { CoordMsg::Jobs(grants) },
     Ack(Ack { lease: required, seq }),
     TestReport(TestReport {

@@ -1,17 +1,15 @@
 //! Wire conversions of a worker's messages.
 
-use strum::VariantArray;
-
-use crate::feature::WorkerFeature;
 use crate::language::Language;
 use crate::link::{
     CallEnd, CallProgress, CallWanted, CpuLimits, EndpointOffer, Hello, JobResult, OutputVisibility,
     ProbeResult, RunningLease, WorkerMsg,
 };
+use crate::protocol::PROTOCOL;
 use crate::wire::bounds::{CPUS_MAX, LEASES_MAX, TRAITS_MAX};
 use crate::wire::fields::{number_of, same_words};
 use crate::wire::languages::custom_id;
-use crate::wire::{FieldReader, WireError, split_languages, v1};
+use crate::wire::{FieldReader, WireError, v1};
 use crate::work::Role;
 
 message!(WorkerMsg { msg: oneof } as WorkerMsg => { msg });
@@ -82,36 +80,21 @@ oneof! {
 
 impl From<Hello> for v1::Hello {
     fn from(hello: Hello) -> Self {
-        let (languages, more_languages) = split_languages(hello.languages);
         let (custom, built_in): (Vec<_>, Vec<_>) = hello
             .session_languages
             .into_iter()
             .partition(|language| matches!(language, Language::Custom(_)));
 
-        // `Harness` and `Separation` have fields of their own.
-        let named_features = hello
-            .features
-            .iter()
-            .filter(|feature| !matches!(feature, WorkerFeature::Harness | WorkerFeature::Separation))
-            .map(ToString::to_string)
-            .collect();
-
         Self {
-            protocol_min: hello.protocol_min.into(),
-            protocol_max: hello.protocol_max.into(),
+            protocol_min: PROTOCOL,
+            protocol_max: PROTOCOL,
             build: hello.build,
             worker: hello.worker.into(),
             name: hello.name,
             slots: hello.slots.into_iter().map(Into::into).collect(),
-            languages,
-            more_languages,
-            runs_interactors: hello.runs_interactors,
-            runs_checked_interactors: hello.runs_checked_interactors,
+            languages: hello.languages.into_iter().map(Into::into).collect(),
             allows_method_arguments: hello.allows_method_arguments,
             libraries: hello.libraries,
-            runs_harnesses: hello.features.contains(&WorkerFeature::Harness),
-            separates_tests: hello.features.contains(&WorkerFeature::Separation),
-            features: named_features,
             custom_session_languages: custom.into_iter().map(custom_id).collect(),
             session_languages: built_in.into_iter().map(number_of::<_, v1::Language>).collect(),
             isolation: hello.isolation.map(number_of::<_, v1::Isolation>),
@@ -124,7 +107,7 @@ impl From<Hello> for v1::Hello {
             methods: hello.methods.into_iter().map(Into::into).collect(),
             time_limit_ms: hello.time_limit_ms,
             test_sets: hello.test_sets.into_iter().map(Into::into).collect(),
-            process: hello.process.map(Into::into),
+            process: hello.process.into(),
         }
     }
 }
@@ -133,28 +116,19 @@ impl TryFrom<v1::Hello> for Hello {
     type Error = WireError;
     fn try_from(hello: v1::Hello) -> Result<Self, WireError> {
         let fields = FieldReader::new("Hello");
-        let protocol_min = fields.number_from_1("protocol_min", hello.protocol_min)?;
-        let protocol_max = fields.at_least("protocol_max", hello.protocol_max, protocol_min)?;
-        fields.bounded("features", hello.features.len(), TRAITS_MAX, "entries")?;
         fields.bounded("cpus", hello.cpus.len(), CPUS_MAX, "entries")?;
 
         let cpus = hello.cpus.iter().map(|cpu| fields.number("cpus", *cpu));
-        let features = announced_features(&hello);
 
         Ok(Self {
-            protocol_min,
-            protocol_max,
             build: fields.name("build", hello.build)?,
             worker: fields.part("worker", hello.worker)?,
             name: fields.name("name", hello.name)?,
             slots: fields.map("slots", hello.slots, TRAITS_MAX)?,
-            languages: fields.languages(hello.languages, hello.more_languages)?,
+            languages: fields.each("languages", hello.languages, TRAITS_MAX)?,
             session_languages: fields
                 .session_languages(hello.session_languages, &hello.custom_session_languages)?,
-            runs_interactors: hello.runs_interactors,
-            runs_checked_interactors: hello.runs_checked_interactors,
             allows_method_arguments: hello.allows_method_arguments,
-            features,
             libraries: hello
                 .libraries
                 .map(|list| fields.text("libraries", list))
@@ -174,23 +148,9 @@ impl TryFrom<v1::Hello> for Hello {
             methods: fields.each("methods", hello.methods, TRAITS_MAX)?,
             time_limit_ms: hello.time_limit_ms,
             test_sets: fields.digests("test_sets", &hello.test_sets)?,
-            process: fields.optional("process", hello.process)?,
+            process: fields.part("process", hello.process)?,
         })
     }
-}
-
-/// Returns the features that a worker announces, skipping those that this release does not know.
-fn announced_features(hello: &v1::Hello) -> Vec<WorkerFeature> {
-    let is_announced = |feature: &WorkerFeature| match feature {
-        WorkerFeature::Harness => hello.runs_harnesses,
-        WorkerFeature::Separation => hello.separates_tests,
-        named => hello.features.iter().any(|name| name == named.as_ref()),
-    };
-    WorkerFeature::VARIANTS
-        .iter()
-        .copied()
-        .filter(is_announced)
-        .collect()
 }
 
 message!(EndpointOffer {

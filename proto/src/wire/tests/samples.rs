@@ -444,8 +444,6 @@ pub(super) fn works() -> Vec<Work> {
 pub(super) fn hello() -> Hello {
     let text = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
     Hello {
-        protocol_min: 1,
-        protocol_max: 2,
         build: "0.1.0".to_owned(),
         worker: WorkerId(Uuid::from_u128(7)),
         name: "host-1".to_owned(),
@@ -481,13 +479,10 @@ pub(super) fn hello() -> Hello {
         ],
         time_limit_ms: Some(3_600_000),
         test_sets: vec![Digest::compute(b"tests"), Digest::compute(b"others")],
-        process: Some(crate::ProcessId(uuid::Uuid::from_u128(9))),
+        process: crate::ProcessId(uuid::Uuid::from_u128(9)),
         session_languages: vec![Language::Cpp, perl()],
-        runs_interactors: true,
-        runs_checked_interactors: true,
         allows_method_arguments: true,
         libraries: Some("numpy".to_owned()),
-        features: crate::WorkerFeature::VARIANTS.to_vec(),
         methods: vec![method()],
     }
 }
@@ -526,13 +521,9 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
         endpoints: vec![],
         time_limit_ms: None,
         test_sets: vec![],
-        process: None,
         session_languages: Vec::new(),
-        runs_interactors: false,
-        runs_checked_interactors: false,
         allows_method_arguments: true,
         libraries: Some("numpy".to_owned()),
-        features: Vec::new(),
         ..hello()
     };
     let isolations = [Isolation::None, Isolation::Partial, Isolation::FullNocg].map(|isolation| Hello {
@@ -589,7 +580,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
                 call: u64::MAX,
                 speaker: Speaker::Tester,
                 prompt_tokens: 1_200,
-                max_tokens: Some(131_072),
+                max_tokens: 131_072,
                 has_begun: true,
             },
         },

@@ -23,12 +23,12 @@ where
     let bytes = W::from(value.clone()).encode_to_vec();
     assert_eq!(read::<D, W>(&bytes).as_ref(), Ok(value));
 
-    // Append an unknown varint field, as a newer peer might.
-    let mut newer = bytes;
-    prost::encoding::encode_key(10_000, prost::encoding::WireType::Varint, &mut newer);
-    newer.put_u8(1);
+    // Append an unknown varint field, as a stored message might have.
+    let mut extended = bytes;
+    prost::encoding::encode_key(10_000, prost::encoding::WireType::Varint, &mut extended);
+    extended.put_u8(1);
     assert_eq!(
-        read::<D, W>(&newer).as_ref(),
+        read::<D, W>(&extended).as_ref(),
         Ok(value),
         "with a field that is not known"
     );
@@ -96,20 +96,6 @@ fn checks_survive_a_round_trip() {
     ] {
         assert_round_trips::<WorkerMsg, v1::WorkerMsg>(&msg);
     }
-}
-
-#[test]
-fn needed_api_of_newer_worker_is_ignored() {
-    let nack = v1::worker_msg::Msg::Nack(v1::Nack {
-        lease: Some(LeaseId { epoch: 1, seq: 1 }.into()),
-        needed_api: Some("telepathy".to_owned()),
-        ..v1::Nack::default()
-    });
-    let read = WorkerMsg::try_from(nack);
-    assert!(
-        matches!(read, Ok(WorkerMsg::Nack { needed_api: None, .. })),
-        "{read:?}"
-    );
 }
 
 #[test]

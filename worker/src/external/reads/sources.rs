@@ -30,7 +30,7 @@ const ENTRIES_PER_DIR_MAX: usize = 10_000;
 impl MethodPlace {
     /// Hashes a bounded number of files, the nearest first. The keys are paths from the method's directory.
     pub fn hash_sources(&self) -> BTreeMap<String, FileContent> {
-        // With the main file, the list is never empty, as that of an older worker is.
+        // With the main file, the list is never empty, as that of a failed check is.
         let main_name = self.main_file().file_name().unwrap_or_default().to_string_lossy();
         let mut hashes = BTreeMap::from([(main_name.into_owned(), content_of(self.main_file()))]);
         let mut total_bytes = 0;

@@ -107,7 +107,7 @@ impl GenerationSession {
             Err(error) => error,
         };
 
-        // An older worker may have begun the session with its own extraction.
+        // Up to release 0.9, a worker that lacked this version could begin the session with its own, which was not stored.
         for older in (ExtractionVersion::FIRST.0..version.0).rev() {
             if let Ok(session) = replay_with(ExtractionVersion(older)) {
                 return Ok(session);

@@ -235,8 +235,7 @@ async fn outbox_is_sent_only_to_its_owner() {
         epoch: 1,
         lease_ms: 60_000,
         ping_ms: 2_000,
-        coordinator: Some(CoordinatorId(Uuid::from_u128(id))),
-        watches_calls: false,
+        coordinator: CoordinatorId(Uuid::from_u128(id)),
     };
     let mut bench = bench();
     let mut side = bench.next_link().await;

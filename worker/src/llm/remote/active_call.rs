@@ -481,7 +481,6 @@ fn explain_outage(
     let api = request.api();
     let model = &request.call.model;
     let missing = check::missing(api);
-    // Older coordinators read the API from the beginning of this text.
     let needs = |other, why| (format!("it needs `--api {other}`: {why}"), Some(other));
 
     match meaning {

@@ -416,7 +416,7 @@ fn asked_comparator(problem: &ProblemSpec) -> Option<Comparator> {
         *rules = asked;
     }
 
-    // That the same rules now need newer workers is no reason to ask again.
+    // Release 0.5 stored the same rules as plain ones, which is no reason to ask again.
     if let Comparator::Package { kind, .. } = &mut comparator
         && *kind == PackageKind::Extended
     {

@@ -46,7 +46,7 @@ impl Fleet {
             return false;
         }
 
-        let process = self.known(worker).and_then(|worker| worker.hello.process);
+        let process = self.known(worker).map(|worker| worker.hello.process);
         self.draining.insert(worker, process);
         self.update_capacity();
         true

@@ -13,7 +13,7 @@ use crate::files::run_dir::error::RunDirError;
 use crate::files::session::session_files;
 
 const HEAD: &str = concat!(
-    r#"{"roundhouse_recording":1,"run_id":"00000000-0000-0000-0000-000000000007","model":"deepseek-chat","#,
+    r#"{"roundhouse_recording":3,"run_id":"00000000-0000-0000-0000-000000000007","model":"deepseek-chat","#,
     r#""data_set":{"name":"CodeContests","sha256":"#,
     r#""d3cbf22ab7b3ee4b2e6bafad3a1a6d8f3ee0dc7b0b9e4cfa30b3b0f9d6b1bd55"},"#,
     r#""settings":{"method":"self-collaboration","max_rounds":2,"tester":"cases","final_program":"last","#,
@@ -113,7 +113,7 @@ fn in_memory_plan_matches_plan_from_disk() {
 }
 
 #[test]
-fn newer_settings_require_version_2() {
+fn unusual_settings_are_recorded() {
     let changes: [fn(&mut SessionSettings); 2] = [
         |session| session.sampling.temperature = None,
         |session| {
@@ -133,9 +133,9 @@ fn newer_settings_require_version_2() {
         assert!(
             fs::read(&file)
                 .unwrap()
-                .starts_with(br#"{"roundhouse_recording":2,"#)
+                .starts_with(br#"{"roundhouse_recording":3,"#)
         );
-        assert_eq!(RecordingPlan::for_run(&run.spec, Some(run)).head.version, 2);
+        assert_eq!(RecordingPlan::for_run(&run.spec, Some(run)).head.version, 3);
         let played = playback::LoadedRecording::read(&file).unwrap();
         assert_eq!(
             *played.settings(),

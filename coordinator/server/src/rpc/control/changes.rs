@@ -157,9 +157,7 @@ pub(super) async fn resume(
             .await?;
     }
 
-    let mut status = control.status(run).await?;
-    status.limits_changed = has_limits;
-    Ok(status)
+    control.status(run).await
 }
 
 /// Changes the priority of a run.

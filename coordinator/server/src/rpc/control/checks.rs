@@ -75,11 +75,11 @@ pub(super) async fn check_workers(
     let copies: Vec<_> = answers
         .map(|answer| std::mem::take(&mut answer.sources))
         .collect();
-    let are_workers_old = !copies.is_empty() && copies.iter().all(BTreeMap::is_empty);
+    let have_all_failed = !copies.is_empty() && copies.iter().all(BTreeMap::is_empty);
 
     if let Some(name) = method_name
         && !progress.is_pending
-        && !are_workers_old
+        && !have_all_failed
     {
         let mut snapshot = SourceSnapshot::from_copies(copies);
         snapshot.outputs = file_history(control).await?.outputs_for(&name);

@@ -106,7 +106,7 @@ pub(super) fn job_to_wire(explained: &JobDiagnosis) -> v1::JobExplanation {
         job: explained.job.to_string(),
         state: explained.status.as_str().to_owned(),
         text: cut(explained.to_string()),
-        details: Some(cut(explained.details())),
+        details: cut(explained.details()),
         attempts: explained.attempts.into(),
         failed_attempts: explained.failed_attempts.into(),
         worker: holder.map(|holder| holder.worker.into()).unwrap_or_default(),

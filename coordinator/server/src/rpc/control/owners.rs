@@ -103,13 +103,6 @@ pub(super) async fn resolve(
             deleted_tokens: deleted.tokens,
             deleted_micros: deleted.cost.micros(),
             escapes_dollar_budget: core.escapes_dollar_budget(run),
-            combines_samples: true,
-            checks_workers: true,
-            drives_comparisons: true,
-            allows_long_reasoning: core.allows_long_reasoning(),
-            accepts_problem_parts: true,
-            accepts_variant_with_checkers: true,
-            bounds_reasoning: true,
             ..Default::default()
         };
         (reply, view, core.loaded_sample_count())
@@ -118,7 +111,7 @@ pub(super) async fn resolve(
 
     Ok(v1::ResolveRunReply {
         status: view.map(|view| control.status_of(&view)),
-        memory_bytes: Some(crate::memory::memory_bytes(loaded_samples)),
+        memory_bytes: crate::memory::memory_bytes(loaded_samples),
         ..reply
     })
 }

@@ -5,8 +5,7 @@
 //! reports an infrastructure error.
 //!
 //! This module finds unknown fields itself instead of using `serde_ignored`. That crate cannot look inside an untagged
-//! enum such as the task type. The crate also reports unknown fields whose value is null, and a newer client may send
-//! such fields.
+//! enum such as the task type.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;

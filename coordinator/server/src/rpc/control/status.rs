@@ -7,7 +7,7 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::names::alternatives;
 use roundhouse_proto::token_limit::LIMIT_BEYOND_CREDIT;
-use roundhouse_proto::wire::{REASON_MAX_BYTES, split_languages, v1};
+use roundhouse_proto::wire::{REASON_MAX_BYTES, v1};
 use roundhouse_proto::{ApiFormat, Language, Role};
 use roundhouse_results::model::moment;
 use roundhouse_runtime::access::CredentialRole;
@@ -18,6 +18,10 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use super::experiment_part;
 use super::owners::owner_to_wire;
 use crate::CoordinatorUrl;
+
+/// What to do if the workers lack the definition of a user's language.
+const LANGUAGE_FILE_HINT: &str =
+    "start workers with `ROUNDHOUSE_LANGUAGE_FILE` set to the file that defines the language";
 
 /// Converts a run's status to its wire form. If `url` gives the address of a running coordinator, the result includes
 /// warnings, with hints that suggest commands to run against that coordinator.
@@ -77,10 +81,9 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         time_limit_warning: view.longest_cut_ms.map(time_limit_warning).unwrap_or_default(),
         caveats: Vec::new(),
         subdirectory: None,
-        limits_changed: false,
         experiment: experiment_part::from_spec(&view.spec),
         cost_micros: view.cost.map(Money::micros),
-        evaluation_jobs_ready_n: Some(view.ready_evaluation_count.into()),
+        evaluation_jobs_ready_n: view.ready_evaluation_count.into(),
     }
 }
 
@@ -119,7 +122,6 @@ pub(super) fn worker_to_wire(view: WorkerView) -> v1::WorkerStatus {
         slots: slots.into(),
         busy: busy.into(),
     };
-    let (languages, more_languages) = split_languages(view.languages);
 
     v1::WorkerStatus {
         worker: view.worker.into(),
@@ -127,8 +129,7 @@ pub(super) fn worker_to_wire(view: WorkerView) -> v1::WorkerStatus {
         state: state.into(),
         build: view.build,
         roles: view.roles.into_iter().map(load).collect(),
-        languages,
-        more_languages,
+        languages: view.languages.into_iter().map(Into::into).collect(),
         isolation: view
             .isolation
             .map(|isolation| v1::Isolation::from(isolation).into()),
@@ -222,10 +223,6 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
                 .to_owned()
         }
         StallReason::NoKey { endpoint, .. } => with_a_key(endpoint),
-        StallReason::NoFeature { feature } => {
-            let role = feature.role();
-            format!("start a worker of this release with `worker join --role {role} --slots 8 {flags}`")
-        }
         StallReason::NoMethod { method } => {
             let function = if method.function.is_some() { ":FUNCTION" } else { "" };
             format!(
@@ -240,14 +237,10 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
         }
         StallReason::NoArguments => "start such a worker with `--allow-method-args`".to_owned(),
         StallReason::NoCheckers => format!(
-            "start a worker of this release on a host with `g++`: `worker join --role eval --slots 8 {flags}`"
+            "start a worker on a host with `g++`: `worker join --role eval --slots 8 {flags}`"
         ),
-        StallReason::NoSessions { language } | StallReason::NoInterpreter { language } if !language.is_built_in() => {
-            "start workers with `ROUNDHOUSE_LANGUAGE_FILE` set to the file that defines the language".to_owned()
-        }
-        StallReason::NoSessions { .. } => {
-            format!("start a worker of this release with `worker join --role gen --slots 8 {flags}`")
-        }
+        StallReason::NoSessions { .. } => LANGUAGE_FILE_HINT.to_owned(),
+        StallReason::NoInterpreter { language } if !language.is_built_in() => LANGUAGE_FILE_HINT.to_owned(),
         StallReason::NoInterpreter { language } if *language != Language::Python3 => format!(
             "install a compiler or runtime for `{language}` on a host, and start a worker there with `worker join \
              --role eval --slots 8 {flags}`"

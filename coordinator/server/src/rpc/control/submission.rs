@@ -212,7 +212,7 @@ impl RunSubmitter {
         let entry = match known {
             Some(known) => known,
             None => {
-                // An older client has not checked this.
+                // Other runs may have taken memory since the client checked this.
                 let loaded_samples = query(&self.events, |core, _| core.loaded_sample_count()).await?;
                 memory::check_shared_memory(
                     spec.problems.len(),

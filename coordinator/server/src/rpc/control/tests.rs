@@ -8,22 +8,23 @@ mod deleting;
 mod listing;
 mod loading;
 mod ownership;
+mod releases;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
 use roundhouse_core::run::{ModelAt, RunSpec};
-use roundhouse_proto::link::{CoordMsg, Hello, PROTOCOL_VERSION, WorkerMsg};
+use roundhouse_proto::link::{CoordMsg, Hello, WorkerMsg};
 use roundhouse_proto::wire::v1::problem_update::Step;
 use roundhouse_proto::wire::v1::run_update::What;
 use roundhouse_proto::{Digest, GenerationOutcome, Role, SessionEvent, StopReason, WorkerId};
+use roundhouse_runtime::access::{AuthenticatedChannel, BearerInterceptor};
 use roundhouse_runtime::rpc::blobs_client::BlobsClient;
-use roundhouse_runtime::rpc::control_client::ControlClient;
+use roundhouse_runtime::rpc::control_plane_client::ControlPlaneClient;
 use roundhouse_runtime::rpc::link_client::LinkClient;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 use uuid::Uuid;
 
@@ -534,7 +535,7 @@ async fn single_run_coordinator_rejects_submissions() {
     assert!(server.events.send(event).await);
 
     let address = roundhouse_runtime::CoordinatorAddress::Unix(socket);
-    let mut control = ControlClient::new(address.channel());
+    let mut control = ControlPlaneClient::new(address.channel());
     let request = v1::SubmitRequest {
         user: String::new(),
         run: run.into(),

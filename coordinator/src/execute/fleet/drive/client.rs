@@ -1,36 +1,32 @@
 //! The back end of a waiting client. On a fleet, all runs can be active at once.
 //!
-//! The client drives a comparison only if its coordinator is too old for that.
+//! It never drives a comparison, because the coordinator does that.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
+use anyhow::bail;
 use roundhouse_core::limits::pricing::Spending;
 use roundhouse_proto::RunId;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 
 use super::facts;
 use crate::client::{CoordinatorConnection, wait_for};
-use crate::console::messages::{note, warning};
 use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
 use crate::execute::experiment::bill::ExperimentBill;
-use crate::execute::fleet::model_check::WaitPolicy;
-use crate::execute::fleet::plan::built_run::BuiltRun;
-use crate::execute::fleet::plan::stages::StagePlanner;
 use crate::execute::fleet::plan::{FleetSetup, PlannedFleetRun, history};
 use crate::execute::fleet::submit::{Submitter, repeat_losses};
 use crate::execute::fleet::watch::{ExperimentFollower, introduce};
 use crate::plan::ModelCheck;
 use crate::request::{Fleet, FleetRequest};
 
-/// The pause between two requests for the status of a method's run.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Why the steps that only a comparison has are never performed here.
+const HANDED_OVER: &str = "the coordinator drives a comparison, and the client only watches";
 
 /// Submits and follows the runs of an experiment.
 pub(crate) struct FleetBackEnd<'a> {
@@ -85,55 +81,26 @@ impl BackEnd for FleetBackEnd<'_> {
         true
     }
 
-    fn plan_stage(
-        &mut self,
-        first: &PlannedFleetRun,
-        wanted: &WantedStage,
-    ) -> anyhow::Result<PlannedStage<Self>> {
-        let stage = wait_for(self.stages().plan(wanted, &first.step.run.kept))?;
-        let run = PlannedFleetRun {
-            request: first.request.clone(),
-            step: stage.step,
-            reply_sources: Vec::new(),
-            estimate: None,
-            setup: FleetSetup::new(BuiltRun::derived(stage.spec)),
-        };
-        Ok(PlannedStage {
-            run,
-            first: stage.first,
-        })
+    fn plan_stage(&mut self, _: &PlannedFleetRun, _: &WantedStage) -> anyhow::Result<PlannedStage<Self>> {
+        bail!(HANDED_OVER)
     }
 
-    fn check_model(
-        &mut self,
-        first: &PlannedFleetRun,
-        stage: &PlannedFleetRun,
-    ) -> anyhow::Result<ModelCheck> {
-        let first = first.setup.built.spec.run;
-        let policy = WaitPolicy::for_command(self.request.output);
-        wait_for(self.stages().check_model(first, &stage.setup.built.spec, policy))
+    fn check_model(&mut self, _: &PlannedFleetRun, _: &PlannedFleetRun) -> anyhow::Result<ModelCheck> {
+        bail!(HANDED_OVER)
     }
 
     fn start(&mut self, run: &mut PlannedFleetRun) -> anyhow::Result<()> {
         wait_for(self.submitter.submit(run)).map(drop)
     }
 
-    /// An experiment prints each of these messages only once.
-    fn await_sample(&mut self, run: &PlannedFleetRun) -> anyhow::Result<()> {
-        note!("this command submits the baseline once the method has finished a sample");
-        for why in wait_for(self.client.existing_run(run.setup.built.spec.run))?.warnings {
-            warning!("the run is blocked: {why}");
-        }
-
-        wait_for(tokio::time::sleep(POLL_INTERVAL));
-        Ok(())
+    fn await_sample(&mut self, _: &PlannedFleetRun) -> anyhow::Result<()> {
+        bail!(HANDED_OVER)
     }
 
     fn follow(&mut self, run: &PlannedFleetRun) -> anyhow::Result<Option<ExitCode>> {
-        if !run.step.run.is_later_stage {
-            wait_for(self.submitter.note_joined_budget())?;
-            introduce(run);
-        }
+        wait_for(self.submitter.note_joined_budget())?;
+        introduce(run);
+
         let followed = wait_for(self.follower.follow_and_download(&run.setup.built.spec))?;
         Ok(Some(followed.code))
     }
@@ -160,13 +127,5 @@ impl<'a> FleetBackEnd<'a> {
             superseded: runs[0].setup.built.spec.superseded.clone(),
             follower: ExperimentFollower::new(client, request)?,
         })
-    }
-
-    fn stages(&self) -> StagePlanner<'_> {
-        StagePlanner {
-            client: self.client,
-            subdirectory: &self.request.subdirectory,
-            superseded: &self.superseded,
-        }
     }
 }

@@ -9,9 +9,9 @@ use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_results::files::ledger::LEDGER_FILE;
 use roundhouse_results::model::run_data::RunData;
 
+use crate::client::CoordinatorConnection;
 use crate::client::run_files::{fetch_file, fetch_summary};
 use crate::client::seen::SeenRun;
-use crate::client::{ClientError, CoordinatorConnection};
 use crate::request::variant_data::VariantData;
 
 /// How many of the latest runs are searched for a method's name, outside an experiment.
@@ -68,12 +68,8 @@ impl ExperimentHistory {
     ) -> anyhow::Result<Option<MethodId>> {
         let mut latest = None;
         for (run, method) in self.versions_of(name) {
-            match client.inspect(*run).await {
-                Ok(inspection) => latest = latest.max(Some((inspection.submitted_unix_us, method))),
-                // An older coordinator knows only which run is the newest.
-                Err(ClientError::Unknown { .. }) => return Ok(Some(method.clone())),
-                Err(error) => return Err(error.into()),
-            }
+            let inspection = client.inspect(*run).await?;
+            latest = latest.max(Some((inspection.submitted_unix_us, method)));
         }
         Ok(latest.map(|(_, method)| method.clone()))
     }

@@ -201,7 +201,7 @@ fn warn_of_unchecked(copies: &MethodCopies, method: &str, step: &Step, warnings:
         ));
     } else if !silent.is_empty() {
         warnings.warning(format!(
-            "the files of {method} were not checked on {}, which runs 0.6 or older, or did not answer within a minute",
+            "the files of {method} were not checked on {}, which did not answer within a minute",
             listed(&silent)
         ));
     } else if !outside.is_empty() {

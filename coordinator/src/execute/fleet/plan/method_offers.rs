@@ -45,8 +45,7 @@ impl MethodOffers {
         Err(usage(format!(
             "the workers have different versions of the method `{name}`: its main file differs between {groups}"
         ))
-        .hint("copy that file to all of them, or choose one version with `--method PATH`; a worker of 0.6 or older \
-               sees an edit only after a restart"))
+        .hint("copy that file to all of them, or choose one version with `--method PATH`"))
     }
 
     /// Whether some worker would take the jobs of `wanted`.

@@ -38,8 +38,6 @@ pub(crate) struct FleetPlanner {
     combines_samples: bool,
     /// The runs whose settings cannot be read.
     damaged: Vec<RunId>,
-    /// See [`OlderRuns::has_older_fleet`].
-    pub(super) has_older_fleet: bool,
     pub(super) planner: Planner,
 }
 
@@ -280,7 +278,6 @@ impl FleetPlanner {
             },
             reuse: self.reuse,
             purpose,
-            has_older_fleet: self.has_older_fleet,
         }
     }
 

@@ -55,13 +55,11 @@ impl StagePlanner<'_> {
         planner.combine_samples();
         planner.fetch(self.client, &spec, &[]).await?;
 
-        if self.client.abilities().await?.checks_workers {
-            planner
-                .read_answerers(self.client, |run| run.id == first_id || wanted.may_use(run))
-                .await?;
-            if let Some(first) = first.find_in(planner.stored()).cloned() {
-                planner.stored.keep_model_of(&first, &wanted.run);
-            }
+        planner
+            .read_answerers(self.client, |run| run.id == first_id || wanted.may_use(run))
+            .await?;
+        if let Some(first) = first.find_in(planner.stored()).cloned() {
+            planner.stored.keep_model_of(&first, &wanted.run);
         }
 
         planner.identify(&mut wanted);
@@ -76,11 +74,6 @@ impl StagePlanner<'_> {
         stage: &RunSpec,
         policy: WaitPolicy<'_>,
     ) -> anyhow::Result<ModelCheck> {
-        // The conclusion still compares the models that have answered.
-        if !self.client.abilities().await?.checks_workers {
-            return Ok(ModelCheck::Passed);
-        }
-
         let model = &stage.session.model;
         let earlier = self.client.inspect(first).await?.answerers;
         if !earlier.knows(model) {

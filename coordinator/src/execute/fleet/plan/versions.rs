@@ -55,7 +55,7 @@ impl RunPreparer<'_> {
     }
 
     /// Compares the stored runs of an external method with the workers' files, and numbers the version of `wanted`.
-    /// Returns `None` for a built-in method, and on an older coordinator.
+    /// Returns `None` for a built-in method.
     pub(super) async fn find_version(
         &mut self,
         wanted: &mut WantedRun,
@@ -64,9 +64,6 @@ impl RunPreparer<'_> {
         let Some(method) = &wanted.run.method else {
             return Ok(None);
         };
-        if !self.client.abilities().await?.checks_workers {
-            return Ok(None);
-        }
 
         let fleet = &mut self.planner;
         let versions = fleet.stored.versions_of(&wanted.run);
@@ -155,9 +152,7 @@ impl RunPreparer<'_> {
             return Ok(self.offers.insert(offers));
         }
 
-        if self.client.abilities().await?.checks_workers {
-            self.client.hash_on_workers(CheckQuestion::Methods, &[]).await?;
-        }
+        self.client.hash_on_workers(CheckQuestion::Methods, &[]).await?;
         Ok(self.offers.insert(MethodOffers::read(self.client).await?))
     }
 

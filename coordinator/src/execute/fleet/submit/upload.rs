@@ -1,9 +1,8 @@
 //! Uploads a run and submits it, unless the coordinator has it already.
 
 use anyhow::{Context, bail};
-use roundhouse_core::run::{ModelAt, RunSpec};
+use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::BlobSpool;
-use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::{FieldReader, v1};
 use roundhouse_server::memory;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
@@ -15,8 +14,8 @@ use crate::client::owner::user_name;
 use crate::client::run_status::state;
 use crate::client::seen::SeenRun;
 use crate::client::stored_runs::SubmitOutput;
-use crate::client::{ClientError, ControlClient, CoordinatorConnection};
-use crate::console::messages::{self, hint, notice, warning};
+use crate::client::{ClientError, ControlPlaneClient, CoordinatorConnection};
+use crate::console::messages::{self, hint, notice};
 use crate::plan::reasons;
 use crate::request::{Fleet, RunRequest};
 
@@ -48,31 +47,7 @@ pub(crate) async fn upload_and_submit(
             });
         }
 
-        let memory_bytes = resolved.memory_bytes.unwrap_or(u64::MAX);
-        memory::check_shared_memory(spec.problems.len(), memory_bytes, messages::print)?;
-
-        // A coordinator without a driver is older than 0.7, and would refuse the caveats as unknown fields.
-        if !client.abilities().await?.drives_comparisons {
-            drop_test_caveats(spec);
-        }
-
-        // An older coordinator would refuse this setting of a recording too.
-        if spec.model_at == ModelAt::Offline && !client.abilities().await?.allows_long_reasoning {
-            spec.session.reasoning_max_tokens = None;
-        }
-
-        if !client.abilities().await?.accepts_problem_parts {
-            drop_optional_fields(spec);
-        }
-
-        // A coordinator up to 0.8 would refuse this field, which only adds a hint to the reports.
-        if !client.abilities().await?.accepts_variant_with_checkers
-            && let Some(rules) = &mut spec.data_set.benchmark
-        {
-            rules.variant_with_checkers = None;
-        }
-
-        spec.may_bound_reasoning &= client.abilities().await?.bounds_reasoning;
+        memory::check_shared_memory(spec.problems.len(), resolved.memory_bytes, messages::print)?;
 
         let text = serde_json::to_vec(spec).context("encode the run")?;
         let digest = blobs.put(&text).context("store the settings of the run")?;
@@ -86,7 +61,7 @@ pub(crate) async fn upload_and_submit(
         upload_progress::upload_visibly(client, &blobs)
             .await
             .context("send the problems")?;
-        let reply = match client.call(ControlClient::submit, request).await {
+        let reply = match client.call(ControlPlaneClient::submit, request).await {
             // Another client has just submitted the same run. The next round shows whose run it is.
             Err(ClientError::Refused {
                 code: Code::AlreadyExists,
@@ -125,43 +100,6 @@ pub(crate) async fn upload_and_submit(
             bail!("the coordinator keeps losing blobs: after {ROUNDS_MAX} uploads some are still missing")
         }
     }
-}
-
-/// Removes what a coordinator of 0.7 would refuse, and the run can do without. Few external methods need the parts.
-fn drop_optional_fields(spec: &mut RunSpec) {
-    if spec.session.external.is_some() {
-        for problem in &mut spec.problems {
-            problem.parts = None;
-        }
-    }
-
-    let rules = spec.data_set.benchmark.as_mut();
-    for departure in rules
-        .and_then(|rules| rules.departures.as_mut())
-        .into_iter()
-        .flatten()
-    {
-        departure.flag = None;
-    }
-}
-
-/// Removes the fields that only add warnings to the reports. The unused tests were named when the problems were read.
-fn drop_test_caveats(spec: &mut RunSpec) {
-    let Some(rules) = &mut spec.data_set.benchmark else {
-        return;
-    };
-    if rules.unused_tests.is_empty() && rules.without_hidden_tests.is_empty() {
-        return;
-    }
-
-    if !rules.without_hidden_tests.is_empty() {
-        let problems = counted(rules.without_hidden_tests.len(), "problem");
-        warning!("for {problems}, the score rests only on public tests");
-    }
-    notice!("this coordinator is of an older release, so its reports lack the warnings about the tests");
-
-    rules.unused_tests.clear();
-    rules.without_hidden_tests.clear();
 }
 
 /// Tells the user that the run already exists, and which flags therefore had no effect.
@@ -232,25 +170,6 @@ mod tests {
 
     fn spec() -> RunSpec {
         (*Fixture::sample().run.spec).clone()
-    }
-
-    #[tokio::test]
-    async fn older_coordinator_gets_no_test_caveats() {
-        let fake = Fake::start().await;
-        let mut asked = spec();
-        asked
-            .data_set
-            .benchmark
-            .get_or_insert_default()
-            .without_hidden_tests
-            .insert("a".to_owned());
-
-        upload_and_submit(&fake.client(), &mut asked, "", BlobSpool::default())
-            .await
-            .unwrap();
-
-        assert_eq!(fake.known().submitted.len(), 1);
-        assert!(asked.data_set.rules().without_hidden_tests.is_empty());
     }
 
     #[tokio::test]

@@ -133,7 +133,6 @@ impl Watcher<'_> {
                 messages::print(kept(text.clone()));
                 return Ok(());
             }
-            ComparisonEvent::Unknown => return Ok(()),
         };
 
         if let Some(index) = self.runs.iter().position(|run| *run == id) {

@@ -256,7 +256,6 @@ impl<'a> DirectoryPlanner<'a> {
             scope: InheritanceScope::Experiment,
             reuse: self.reuse,
             purpose,
-            has_older_fleet: false,
         };
 
         let stored_runs = self.stored.runs.iter().map(|stored| &stored.run);

@@ -19,7 +19,7 @@ use crate::disk::{cannot, if_found};
 use crate::identity::ID_FILE;
 use crate::registry::USAGE_SUFFIX;
 use crate::store::journal::JOURNAL_FILE;
-use crate::store::layout::{self, COMMIT_KEY, SCHEMA_KEY};
+use crate::store::layout::{self, COMMIT_KEY};
 use crate::store::{RecordStore, SledStore, StoreError};
 
 impl PostgresStore {
@@ -180,12 +180,6 @@ fn remove_embedded_store(dir: &Path) -> Result<(), StoreError> {
 
 /// Returns the write that stores an entry.
 fn write_of(key: &[u8], value: &[u8]) -> Result<Option<StoreWrite>, String> {
-    if key == SCHEMA_KEY
-        && let Ok(version) = value.try_into()
-    {
-        return Ok(Some(StoreWrite::Schema(u32::from_be_bytes(version))));
-    }
-
     // The entry ends up in at most one field of `decoded`.
     let mut decoded = StoredRecords::default();
     layout::read_entry(&mut decoded, key, value)?;

@@ -450,30 +450,44 @@ fn open_removes_unfinished_snapshot() {
 fn newer_store_version_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let db = sled::open(dir.path().join("db")).unwrap();
-    db.insert("Mschema", &6_u32.to_be_bytes()).unwrap();
+    db.insert("Mschema", &7_u32.to_be_bytes()).unwrap();
     drop(db);
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
     assert!(
-        error.contains("has version 6, but this release supports versions up to 5; use a newer release"),
+        error.contains("has version 7, but this release supports versions up to 6; use a newer release"),
         "{error}"
     );
 }
 
 #[test]
-fn raised_version_survives_repair() {
+fn first_commit_gives_an_older_store_and_its_journal_this_version() {
     let dir = tempfile::tempdir().unwrap();
     let version = |store: &SledStore| {
         let mut entries = store.entries().map(Result::unwrap);
         entries.find(|(key, _)| key == b"Mschema").unwrap().1
     };
+    let versions_in_journal = || {
+        let journal = fs::read_to_string(dir.path().join("events.jsonl")).unwrap();
+        journal.matches(r#""schema":6"#).count()
+    };
     let mut store = SledStore::open(dir.path()).unwrap();
-    assert_eq!(version(&store), [0, 0, 0, 1]);
-    store.commit(&[StoreWrite::Epoch(1)]).unwrap();
     store.commit(&[StoreWrite::Schema(2)]).unwrap();
+    assert_eq!(versions_in_journal(), 1);
     drop(store);
+
+    let mut store = SledStore::open(dir.path()).unwrap();
+    store.load().unwrap();
+    assert_eq!(version(&store), [0, 0, 0, 2]);
+
+    store.commit(&[StoreWrite::Epoch(1)]).unwrap();
+    store.commit(&[StoreWrite::Epoch(2)]).unwrap();
+    assert_eq!(version(&store), [0, 0, 0, 6]);
+    assert_eq!(versions_in_journal(), 2);
+    drop(store);
+
     fs::remove_dir_all(dir.path().join("db")).unwrap();
     crate::store::repair::repair(dir.path()).unwrap();
-    assert_eq!(version(&SledStore::open(dir.path()).unwrap()), [0, 0, 0, 2]);
+    assert_eq!(version(&SledStore::open(dir.path()).unwrap()), [0, 0, 0, 6]);
 }
 
 #[test]

@@ -363,9 +363,9 @@ fn newer_store_is_refused() {
         return;
     };
     let mut store = take_over(&server);
-    store.commit(&[StoreWrite::Schema(5)]).unwrap();
+    store.commit(&[StoreWrite::Epoch(1)]).unwrap();
     store.load().unwrap();
-    store.commit(&[StoreWrite::Schema(6)]).unwrap();
+    store.commit(&[StoreWrite::Schema(7)]).unwrap();
     for error in [store.load().unwrap_err(), store.store.prepare().unwrap_err()] {
         assert!(
             !error.is_transient() && error.to_string().contains("a newer release"),

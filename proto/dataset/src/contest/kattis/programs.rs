@@ -33,7 +33,7 @@ pub(super) fn read_validator(
         sources: None,
     };
 
-    // Older workers know the form with one source, and stored runs have its digest.
+    // Stored runs have the digest of the form with one source.
     let source_count = sources.files.keys().filter(|path| !is_package_mark(path)).count();
     if source_count == 1 && sources.language != Language::C {
         program.source = sources.files.remove(&sources.main).unwrap_or_default();

@@ -10,8 +10,6 @@ fn invalid_hello_field_is_named() {
     let label = v1::Label::from(("rack".to_owned(), "b".to_owned()));
     let slots = v1::RoleSlots { role: 1, n: 1 };
     refused!(samples::hello(), Hello, v1::Hello:
-        protocol_min = 0 => "field `protocol_min` of {}: expected 1 to 4294967295, got 0",
-        protocol_max = 0 => "field `protocol_max` of {}: expected at least 1, got 0",
         build = long(NAME_MAX_BYTES) => "field `build` of {}: expected at most 256 bytes, got 257",
         worker = short() => "field `worker` of {}: expected 16 bytes, got 3",
         name = long(NAME_MAX_BYTES) => "field `name` of {}: expected at most 256 bytes, got 257",
@@ -74,7 +72,7 @@ fn invalid_field_in_worker_message_is_named() {
     for (msg, text) in [
         (
             Msg::Hello(v1::Hello::default()),
-            "hello.protocol_min` of WorkerMsg: expected 1 to 4294967295, got 0",
+            "hello.worker` of WorkerMsg: expected 16 bytes, got 0",
         ),
         (
             Msg::Inventory(v1::Inventory {
@@ -244,11 +242,6 @@ fn invalid_field_in_coordinator_message_is_named() {
         round: 0,
         outcome: Some(Outcome::Failed(v1::Failure::default())),
     };
-    let reject = v1::Reject {
-        reason: String::new(),
-        protocol_min: 1,
-        protocol_max: 1,
-    };
     for (msg, text) in [
         (
             Msg::Welcome(v1::Welcome::default()),
@@ -256,22 +249,7 @@ fn invalid_field_in_coordinator_message_is_named() {
         ),
         (
             Msg::Reject(v1::Reject {
-                protocol_min: 0,
-                ..reject.clone()
-            }),
-            "reject.protocol_min` of CoordMsg: expected 1 to 4294967295, got 0",
-        ),
-        (
-            Msg::Reject(v1::Reject {
-                protocol_min: 2,
-                ..reject.clone()
-            }),
-            "reject.protocol_max` of CoordMsg: expected at least 2, got 1",
-        ),
-        (
-            Msg::Reject(v1::Reject {
                 reason: long(REASON_MAX_BYTES),
-                ..reject
             }),
             "reject.reason` of CoordMsg: expected at most 4096 bytes, got 4097",
         ),

@@ -113,7 +113,7 @@ async fn payment_error_with_delay_is_retried() {
 }
 
 #[tokio::test]
-async fn outage_names_needed_api_for_new_and_older_coordinators() {
+async fn outage_names_needed_api() {
     let refusal = "This model is only supported in v1/responses and not in v1/chat/completions.";
     let server = ModelServer::in_sequence([ScriptedResponse::refusal(404, "", refusal)]);
     let result = model(&server.url(), call_options()).call(&ask()).await;

@@ -68,16 +68,7 @@ fn all_evaluation_settings_are_accepted() {
 }
 
 #[test]
-fn older_release_rejects_newer_settings() {
-    /// The parts of a specification, as older releases parse them.
-    #[derive(Deserialize)]
-    #[expect(dead_code, reason = "only whether they can be read matters")]
-    struct Older {
-        session: SessionSettings,
-        prompts: std::collections::BTreeMap<String, Digest>,
-    }
-    let is_read_by_older = |spec: &RunSpec| serde_json::from_str::<Older>(&text(spec)).is_ok();
-    assert!(is_read_by_older(&good()));
+fn settings_of_a_base_model_are_accepted_and_checked() {
     let (mut base, mut system) = (good(), good());
     let (prompt, prefix) = (Digest::compute(b"to continue"), Digest::compute(b"prefix"));
     base.session.completion = Some(roundhouse_proto::Completion::default());
@@ -88,18 +79,10 @@ fn older_release_rejects_newer_settings() {
     });
     system.prompts.insert("system".to_owned(), prompt);
     for spec in [&base, &system] {
-        assert!(!is_read_by_older(spec));
         assert_eq!(read(text(spec).as_bytes()).unwrap(), *spec);
         check(spec, spec.run).unwrap();
     }
     assert!(blobs_of(&base).is_superset(&[prompt, prefix].into()));
-    let newer = text(&base).replace("[\"completion\",", "[\"infill\",");
-    assert!(
-        read(newer.as_bytes())
-            .unwrap_err()
-            .message()
-            .contains("unknown tag `infill`")
-    );
     base.problems[0]
         .completion
         .as_mut()
@@ -115,7 +98,7 @@ fn older_release_rejects_newer_settings() {
 }
 
 #[test]
-fn specification_from_older_client_is_accepted() {
+fn specification_that_an_older_release_stored_is_read() {
     let mut text = text(&good());
     for newer in [
         "\"lang\":\"zh\",",
@@ -126,7 +109,12 @@ fn specification_from_older_client_is_accepted() {
         assert!(text.contains(newer), "{newer} {text}");
         text = text.replacen(newer, "", 1);
     }
-    assert_eq!(read(text.as_bytes()).unwrap(), good());
+    let mut stored: Value = text.parse().unwrap();
+    for part in ["session", "prompts"] {
+        stored[part] = serde_json::json!(["a tag", stored[part]]);
+    }
+
+    assert_eq!(serde_json::from_value::<RunSpec>(stored).unwrap(), good());
 }
 
 #[test]

@@ -37,23 +37,22 @@ impl RunSubmitter {
         let Some(version) = &spec.method_version else {
             return Ok(None);
         };
-        // A held run gets its replies when it is released.
-        if version.earlier_replies.is_empty() && spec.is_held {
-            return Ok(None);
-        }
-
-        let outputs = self.file_history().await?.outputs_for(spec.session.method_name());
-        if version.earlier_replies.is_empty() && version.reply_sources.is_empty() && outputs.is_empty() {
-            return Ok(None);
-        }
-        // An older client copies the replies into a retry of failed problems. `store` replaces them.
-        if !version.earlier_replies.is_empty() && spec.parent.is_none() {
+        if !version.earlier_replies.is_empty() {
             let fields = FieldReader::new("RunSpec");
             return Err(invalid(fields.refuse(
                 "method_version.earlier_replies",
                 "none from a client",
                 "some",
             )));
+        }
+        // A held run gets its replies when it is released.
+        if spec.is_held {
+            return Ok(None);
+        }
+
+        let outputs = self.file_history().await?.outputs_for(spec.session.method_name());
+        if version.reply_sources.is_empty() && outputs.is_empty() {
+            return Ok(None);
         }
 
         let mut sources = ReplySources::default();

@@ -1,12 +1,16 @@
 //! Test fixtures: a coordinator on a local port, and a worker whose sessions produce no program.
 
+use tonic::transport::Channel;
+
 use super::*;
 
 pub(super) struct ControlFixture {
     pub(super) dir: tempfile::TempDir,
     pub(super) server: CoordinatorServer,
-    pub(super) channel: Channel,
-    pub(super) control: ControlClient<Channel>,
+    /// A channel whose requests name no protocol.
+    pub(super) bare_channel: Channel,
+    pub(super) channel: AuthenticatedChannel,
+    pub(super) control: ControlPlaneClient<AuthenticatedChannel>,
 }
 
 pub(super) async fn up(dir: tempfile::TempDir) -> ControlFixture {
@@ -26,13 +30,15 @@ pub(super) async fn up(dir: tempfile::TempDir) -> ControlFixture {
     let (_, closed) = mpsc::channel(1);
     let mut progress = std::mem::replace(&mut server.progress, closed);
     tokio::spawn(async move { while progress.recv().await.is_some() {} });
-    let channel = Channel::from_shared(format!("http://{bound}"))
+    let bare_channel = Channel::from_shared(format!("http://{bound}"))
         .unwrap()
         .connect_lazy();
-    let control = ControlClient::new(channel.clone());
+    let channel = AuthenticatedChannel::new(bare_channel.clone(), BearerInterceptor::default());
+    let control = ControlPlaneClient::new(channel.clone());
     ControlFixture {
         dir,
         server,
+        bare_channel,
         channel,
         control,
     }
@@ -126,10 +132,8 @@ pub(super) fn spec(n: u128) -> RunSpec {
 }
 
 /// Connects a generation worker whose sessions end without a program.
-pub(super) async fn join_idle_worker(channel: &Channel) {
+pub(super) async fn join_idle_worker(channel: &AuthenticatedChannel) {
     let hello = Hello {
-        protocol_min: PROTOCOL_VERSION,
-        protocol_max: PROTOCOL_VERSION,
         build: "0.1.0".to_owned(),
         worker: WorkerId(Uuid::from_u128(1)),
         name: "writer".to_owned(),
@@ -143,13 +147,10 @@ pub(super) async fn join_idle_worker(channel: &Channel) {
         endpoints: Vec::new(),
         time_limit_ms: None,
         test_sets: Vec::new(),
-        process: None,
+        process: roundhouse_proto::ProcessId(uuid::Uuid::nil()),
         session_languages: Vec::new(),
-        runs_interactors: false,
-        runs_checked_interactors: false,
         allows_method_arguments: false,
         libraries: None,
-        features: Vec::new(),
         methods: Vec::new(),
     };
     let (to_coordinator, outgoing) = mpsc::channel::<v1::WorkerMsg>(64);

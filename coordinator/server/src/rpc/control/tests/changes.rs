@@ -137,7 +137,7 @@ async fn explain_accepts_problem_name_or_number() {
             jobs[0].text,
             "generate:002 is waiting: no generation worker is connected."
         );
-        assert_eq!(jobs[0].details(), "no generation worker is connected.");
+        assert_eq!(jobs[0].details.as_str(), "no generation worker is connected.");
     }
     let all = bench
         .control
