@@ -226,7 +226,8 @@ impl Outbox {
         self.messages().size()
     }
 
-    /// Writes all messages to disk immediately. Waits until the writes succeed or fail, or until `limit` elapses.
+    /// Writes all messages to disk immediately, and removes the files of acknowledged messages. Waits until that is
+    /// done, a message cannot be written, or `limit` elapses.
     pub async fn flush(&self, limit: Duration) {
         let mut changed = self.changed();
         self.change(PendingMessages::write_all);
@@ -264,7 +265,8 @@ impl OutboxInner {
                 continue;
             };
 
-            let capacity = self.limits.bytes_max.saturating_sub(messages.size().file_bytes);
+            let other_files_bytes = messages.size().file_bytes - task.replaced_bytes();
+            let capacity = self.limits.bytes_max.saturating_sub(other_files_bytes);
             drop(messages);
             let written = file::write(&self.dir, &task, capacity);
 

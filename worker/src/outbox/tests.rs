@@ -260,10 +260,11 @@ async fn messages_are_resent_under_the_new_lease() {
     assert!(!outbox.change(|messages| messages.adopt(lease(9), new)));
     assert_eq!(sent(&outbox), [request(new, 1)]);
     assert_eq!(acknowledge(&outbox, lease(1), Some(1)), None);
-    wait_for(&outbox, || {
-        bench.messages_on_disk().iter().all(|(name, _)| name == "2.7")
-    })
-    .await;
+    outbox.flush(PATIENCE).await;
+    assert_eq!(
+        bench.messages_on_disk(),
+        [("2.7".to_owned(), vec![request(lease(1), 1)])]
+    );
     drop(outbox);
     let outbox = bench.open();
     assert_eq!(sent(&outbox), [request(new, 1)]);
@@ -397,6 +398,65 @@ fn ack_during_a_write_removes_the_file() {
         (messages.next_write(Instant::now()), messages.size()),
         (None, OutboxSize::default())
     );
+}
+
+/// Returns the state in which lease 1 has one event, in a file of 100 bytes.
+fn one_written_event() -> PendingMessages {
+    let mut messages = PendingMessages::default();
+    messages.put(lease(1), job(), request(lease(1), 1).into(), Instant::now());
+    let write = messages.next_write(Instant::now()).unwrap();
+    messages.end_write(&write, Some(100), Instant::now());
+    messages
+}
+
+#[test]
+fn file_counts_until_its_removal_has_ended() {
+    let mut messages = one_written_event();
+    let only_the_file = OutboxSize {
+        messages: 0,
+        file_bytes: 100,
+    };
+
+    messages.forget(lease(1));
+    let removal = messages.next_write(Instant::now()).unwrap();
+    assert_eq!((messages.size(), messages.is_written()), (only_the_file, false));
+
+    messages.end_write(&removal, Some(0), Instant::now());
+    assert_eq!(
+        (messages.size(), messages.is_written()),
+        (OutboxSize::default(), true)
+    );
+}
+
+#[test]
+fn adopted_lease_is_unwritten_until_its_file_is_renamed() {
+    let mut messages = one_written_event();
+    assert!(messages.adopt(lease(1), lease(2)));
+    assert!(!messages.is_written());
+
+    let rename = messages.next_write(Instant::now()).unwrap();
+    messages.end_write(&rename, Some(100), Instant::now());
+    assert!(messages.is_written());
+}
+
+#[tokio::test]
+async fn flush_waits_for_removal_of_acknowledged_files() {
+    let bench = OutboxFixture::new(1 << 20, NEVER);
+    let outbox = bench.open();
+    assert!(put(&outbox, request(lease(1), 1)).await);
+    assert_eq!(acknowledge(&outbox, lease(1), Some(1)), None);
+    outbox.flush(PATIENCE).await;
+    assert_eq!(bench.messages_on_disk(), []);
+}
+
+#[tokio::test]
+async fn replaced_file_does_not_count_against_the_limit() {
+    let both = [request(lease(1), 1).into(), request(lease(1), 2).into()];
+    let bench = OutboxFixture::new(file::encode(&both).len() as u64, NEVER);
+    let outbox = bench.open();
+    for message in both {
+        assert!(put(&outbox, message).await);
+    }
 }
 
 #[tokio::test]

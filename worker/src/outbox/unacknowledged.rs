@@ -85,6 +85,13 @@ pub(crate) struct PendingUpload {
     pub(crate) blobs: Vec<Bytes>,
 }
 
+impl PendingWrite {
+    /// Returns the size of the file that this write replaces or removes.
+    pub(super) fn replaced_bytes(&self) -> u64 {
+        self.before.map_or(0, |file| file.bytes)
+    }
+}
+
 impl LeaseMessages {
     fn last_seq(&self) -> u64 {
         let seqs = self.entries.iter().filter_map(|entry| entry.message.seq());
@@ -95,10 +102,13 @@ impl LeaseMessages {
         self.file.map_or(0, |file| file.last_number)
     }
 
-    fn is_written(&self) -> bool {
-        self.entries
-            .iter()
-            .all(|entry| entry.number <= self.last_written())
+    /// Whether the file is named after `lease` and has every message. A lease without messages is kept only until its
+    /// file is removed, so it never counts as written.
+    fn is_written(&self, lease: LeaseId) -> bool {
+        let (Some(file), Some(last)) = (self.file, self.entries.back()) else {
+            return false;
+        };
+        file.name == lease && last.number <= file.last_number
     }
 
     /// Whether the file must be removed, renamed after `lease`, or extended by a message that is due.
@@ -415,9 +425,11 @@ impl PendingMessages {
         !self.failed.is_empty()
     }
 
-    /// Whether every message is on disk.
+    /// Whether the files match the messages, so that no file remains to be written, renamed or removed.
     pub(super) fn is_written(&self) -> bool {
-        self.leases.values().all(LeaseMessages::is_written)
+        self.leases
+            .iter()
+            .all(|(lease, lease_messages)| lease_messages.is_written(*lease))
     }
 
     /// Schedules every message to be written immediately.
@@ -450,10 +462,12 @@ impl PendingMessages {
                 continue;
             }
 
-            // Record the file's existence now, because the file may be created as soon as the write starts.
-            let before = lease_messages.file.replace(StoredFile {
+            // Record the file's existence now, because the file may be created as soon as the write starts. The
+            // previous content takes up its space until the write has ended.
+            let before = lease_messages.file;
+            lease_messages.file = Some(StoredFile {
                 name: lease,
-                bytes: 0,
+                bytes: before.map_or(0, |file| file.bytes),
                 last_number: 0,
             });
 
