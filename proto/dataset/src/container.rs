@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use flate2::read::MultiGzDecoder;
 use roundhouse_proto::Digest;
+use roundhouse_proto::text::{TextError, decode, decode_stream};
 use roundhouse_text::quote::{QUOTED_CHARS_MAX, plain};
 use sha2::{Digest as _, Sha256};
 
@@ -29,7 +30,6 @@ pub(crate) use self::delimited::{CellKind, SheetColumns, folded};
 use self::json::{IndentedRows, JsonRows};
 use crate::error::{DatasetError, RowError};
 use crate::spool::SpoolError;
-use crate::utf16::{self, ByteOrder, CutCharacter, Utf16Reader};
 use crate::value::{FieldProjection, JsonObject};
 use crate::{Compression, ContainerFormat, DataSetLimits};
 
@@ -245,7 +245,7 @@ impl DataFile {
         let failed = |fault| self.error(fault, 0, None);
         let content = self.content()?;
         let head = self
-            .decoded(&content, None)
+            .decompressed(&content)
             .and_then(head)
             .map_err(|error| failed(error.into()))?;
 
@@ -274,7 +274,7 @@ impl DataFile {
     ) -> Result<Box<dyn RowSource + 'a>, ReadFault> {
         let content = match self.compression {
             Compression::None => content,
-            _ => FileContent::from_stream(self.decoded(&content, None)?),
+            _ => FileContent::from_stream(self.decompressed(&content)?),
         };
 
         let budget = cell::DecodeBudget::new(self.bounds, self.decoded_bytes_max);
@@ -314,7 +314,7 @@ impl DataFile {
             return Err(DatasetError::Foreign { path, found });
         }
 
-        let open = || self.decoded(content, utf16::byte_order(head));
+        let open = || self.text_reader(content);
         let rows =
             DelimitedRows::new(open, &self.columns, projection, self.bounds.row_bytes_max).map_err(failed)?;
         Ok((ContainerFormat::Csv, Box::new(rows)))
@@ -324,7 +324,7 @@ impl DataFile {
     pub(crate) fn document(&self) -> Result<JsonObject, DatasetError> {
         let content = self.content()?;
         let read = || {
-            let head = head(self.decoded(&content, None)?)?;
+            let head = head(self.decompressed(&content)?)?;
             JsonRows::new(self, content.clone(), &head, &FieldProjection::All)?.document()
         };
         read().map_err(|fault| self.error(fault, 1, None))
@@ -350,21 +350,16 @@ impl DataFile {
     }
 
     fn read_text(&self, content: &FileContent) -> Result<String, ReadFault> {
-        let head = head(self.decoded(content, None)?)?;
-        let order = utf16::byte_order(&head);
-
         let bytes_max = self.bounds.row_bytes_max;
-        let mut reader = self.decoded(content, order)?.take(bytes_max + 1);
+        let mut reader = self.decompressed(content)?.take(bytes_max + 1);
         let mut bytes = Vec::new();
         reader.read_to_end(&mut bytes)?;
         if bytes.len() as u64 > bytes_max {
             return Err(ReadFault::Damaged(format!("it has more than {bytes_max} bytes")));
         }
 
-        let bytes = bytes.strip_prefix(UTF8_MARK).unwrap_or(&bytes);
-        let text =
-            str::from_utf8(bytes).map_err(|_| ReadFault::damaged("its text is neither UTF-8 nor UTF-16"))?;
-        Ok(text.to_owned())
+        let text = decode(&bytes).map_err(io::Error::from)?;
+        Ok(text.into_owned())
     }
 
     /// Runs `read` while hashing the file, and returns the checksum, the byte count and the result of `read`. Reading
@@ -433,21 +428,21 @@ impl DataFile {
         }
     }
 
-    /// Returns a reader that decompresses the content, and converts it from UTF-16 if `order` is set.
-    fn decoded(&self, content: &FileContent, order: Option<ByteOrder>) -> io::Result<Box<dyn Read + Send>> {
+    /// Returns a reader of the content as UTF-8.
+    fn text_reader(&self, content: &FileContent) -> io::Result<Box<dyn Read + Send>> {
+        decode_stream(self.decompressed(content)?)
+    }
+
+    /// Returns a reader that decompresses the content.
+    fn decompressed(&self, content: &FileContent) -> io::Result<Box<dyn Read + Send>> {
         let stored = content.reader(0, u64::MAX);
-        let decoded: Box<dyn Read + Send> = match self.compression {
+        Ok(match self.compression {
             Compression::None => Box::new(stored),
             Compression::Gzip => Box::new(BoundedReader::new(
                 MultiGzDecoder::new(stored),
                 self.decoded_bytes_max,
             )),
             Compression::Zstd => Box::new(BoundedReader::new(zstd_decoder(stored)?, self.decoded_bytes_max)),
-        };
-
-        Ok(match order {
-            None => decoded,
-            Some(order) => Box::new(Utf16Reader::new(decoded, order)),
         })
     }
 
@@ -478,7 +473,7 @@ impl DataFile {
         }
     }
 
-    /// Classifies an I/O error as either a system failure or a defect in the file.
+    /// Returns the defect in the file that caused an I/O error, or `None` if the error is reported as it is.
     fn fault_behind(&self, error: &io::Error) -> Option<ReadFault> {
         let part = match self.compression {
             Compression::None => "a part of it".to_owned(),
@@ -487,8 +482,7 @@ impl DataFile {
 
         Some(match error.get_ref() {
             Some(cause) if cause.is::<OverBound>() => ReadFault::Inflated,
-            Some(cause) if cause.is::<CutCharacter>() => ReadFault::Truncated(cause.to_string()),
-            Some(cause) if cause.is::<SpoolError>() => return None,
+            Some(cause) if cause.is::<SpoolError>() || cause.is::<TextError>() => return None,
             _ if error.raw_os_error().is_some() => return None,
             _ if error.kind() == io::ErrorKind::UnexpectedEof => {
                 ReadFault::Truncated(format!("{part} has no end"))
@@ -540,7 +534,7 @@ impl RowReader<'_> {
     /// Checks the compressed stream for corruption, which can produce a bad row long before the checksum reveals it.
     fn check_stream(&self, content: &FileContent) -> io::Result<()> {
         let checked_bytes = self.place.offset + CHECKED_BYTES_MAX;
-        let mut stream = self.file.decoded(content, None)?.take(checked_bytes);
+        let mut stream = self.file.decompressed(content)?.take(checked_bytes);
         io::copy(&mut stream, &mut io::sink())?;
         Ok(())
     }

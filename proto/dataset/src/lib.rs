@@ -37,7 +37,6 @@ mod selection;
 pub mod sent;
 mod spool;
 mod test_fields;
-mod utf16;
 mod value;
 
 use std::io::Read;

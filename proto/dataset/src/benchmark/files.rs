@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use roundhouse_proto::Digest;
+use roundhouse_proto::text::decode;
 use roundhouse_text::quote::quoted;
 use serde::de::DeserializeOwned;
 use toml::Spanned;
@@ -14,7 +15,6 @@ use super::download::{BenchmarkVariant, BenchmarkVariants};
 use super::error::ManifestError;
 use super::extension::INHERITED;
 use super::{Benchmark, BenchmarkError};
-use crate::utf16;
 
 /// The file that describes a benchmark.
 pub(crate) const MANIFEST: &str = "benchmark.toml";
@@ -220,9 +220,5 @@ fn read_within(directory: &Path, name: &Path) -> io::Result<String> {
     }
 
     let bytes = fs::read(&path)?;
-    let text = match utf16::byte_order(&bytes) {
-        Some(order) => utf16::to_utf8(&bytes, order),
-        None => String::from_utf8(bytes).ok(),
-    };
-    text.ok_or_else(|| io::Error::other("its text is neither UTF-8 nor UTF-16"))
+    Ok(decode(&bytes)?.into_owned())
 }

@@ -2,12 +2,14 @@
 
 use std::io::{self, BufRead as _, BufReader, Read};
 
+use roundhouse_proto::text::is_utf16;
+
 use super::content::FileContent;
 use super::{BUFFER_BYTES, DataFile, ReadFault, RowPosition, RowSource, UTF8_MARK, append_within};
 use crate::error::RowError;
 use crate::parse::{ParseError, ends_with_escape, parse, parse_fields};
 use crate::value::{DEPTH_MAX, FieldProjection, JsonObject, RowValue};
-use crate::{Compression, DataSetLimits, utf16};
+use crate::{Compression, DataSetLimits};
 
 /// The maximum capacity of a line buffer that is kept for reuse, in bytes.
 const SPARE_BYTES_MAX: usize = 16 << 20;
@@ -50,9 +52,8 @@ impl<'a> JsonRows<'a> {
         head: &[u8],
         projection: &'a FieldProjection,
     ) -> Result<Self, ReadFault> {
-        let order = utf16::byte_order(head);
-        let decoded = file.decoded(&content, order)?;
-        let is_seekable = file.compression == Compression::None && order.is_none();
+        let decoded = file.text_reader(&content)?;
+        let is_seekable = file.compression == Compression::None && !is_utf16(head);
 
         Ok(Self {
             text: BufReader::with_capacity(BUFFER_BYTES, decoded),

@@ -67,7 +67,8 @@ fn windows_encodings_and_line_endings_are_accepted() {
     let plain = loaded(rows.join("\n").as_bytes()).unwrap();
     assert_eq!(plain.problems.len(), 2);
     let utf16 = |text: &str, to_bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
-        text.encode_utf16().flat_map(to_bytes).collect()
+        let marked = format!("\u{feff}{}", text.trim_start_matches('\u{feff}'));
+        marked.encode_utf16().flat_map(to_bytes).collect()
     };
     for text in [
         rows.join("\r\n"),
@@ -84,11 +85,33 @@ fn windows_encodings_and_line_endings_are_accepted() {
             assert_eq!(loaded(&file).unwrap().problems, plain.problems, "{text:?}");
         }
     }
-    let cut = utf16(&rows[0], u16::to_le_bytes);
-    assert_eq!(
-        failure(&cut[..cut.len() - 1]),
-        "`FILE` is truncated: its UTF-16 text ends within a character"
-    );
+}
+
+#[test]
+fn damaged_or_unmarked_utf16_is_refused() {
+    let rows = format!("{ROW}}}\n");
+    let sheet = "task_id,text,test_list\n8,b,['assert f() == 2']\n";
+    for text in [&rows, sheet] {
+        let unmarked = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+        assert_eq!(
+            failure(&unmarked),
+            "read `FILE`: the text has zero bytes, like UTF-16 without a byte order mark: save the file as UTF-8"
+        );
+
+        let marked = [b"\xff\xfe", &unmarked[..]].concat();
+        let cut = marked[..marked.len() - 1].to_vec();
+        // The expected output `2` becomes half a pair of surrogates.
+        let mut unpaired = marked.clone();
+        let expected_at = marked.iter().position(|byte| *byte == b'2').unwrap();
+        unpaired[expected_at + 1] = 0xd8;
+        for damaged in [cut, gzip(&unpaired), unpaired] {
+            assert_eq!(
+                failure(&damaged),
+                "read `FILE`: the UTF-16 text has a cut or damaged character, or U+FFFD: check the file, and save it \
+                 as UTF-8"
+            );
+        }
+    }
 }
 
 #[test]

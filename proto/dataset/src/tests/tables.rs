@@ -53,7 +53,8 @@ fn every_file_format_supports_random_access() {
         "[\n{}\n]",
         str::from_utf8(&json).unwrap().trim().replace('\n', ",\n")
     );
-    let utf16 = array.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let marked = format!("\u{feff}{array}");
+    let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let packed = [
         gzip(&json),
         zstd(array.as_bytes()),
