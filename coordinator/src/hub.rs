@@ -129,7 +129,7 @@ impl Hub {
 
         let token_file = path("HF_TOKEN_PATH").unwrap_or_else(|| hub_home.join("token"));
         let token = text("HF_TOKEN")
-            .or_else(|| std::fs::read_to_string(token_file).ok())
+            .or_else(|| roundhouse_proto::text::read(&token_file).ok())
             .map(|token| token.trim().to_owned())
             .filter(|token| !token.is_empty() && !is_on("HF_HUB_DISABLE_IMPLICIT_TOKEN"));
 

@@ -112,6 +112,15 @@ impl<R: Read> Read for LosslessReader<R> {
     }
 }
 
+/// Reads a whole file that a user may have written, and decodes it like [`decode`].
+///
+/// # Errors
+/// Fails if the file cannot be read, or with `InvalidData` if it cannot be decoded.
+pub fn read(path: &Path) -> io::Result<String> {
+    let bytes = std::fs::read(path)?;
+    Ok(decode(&bytes)?.into_owned())
+}
+
 /// Reads a file of at most `bytes_max` bytes.
 ///
 /// # Errors

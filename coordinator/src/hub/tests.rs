@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use roundhouse_runtime::backoff::Backoff;
+use roundhouse_tests::encodings::with_byte_order_marks;
 use roundhouse_tests::entries;
 use roundhouse_tests::hub::{DownloadFault, HeaderRewrite, MockHub};
 
@@ -416,6 +417,16 @@ fn insufficient_space_prevents_download() {
     let error = world.read(source).unwrap_err();
     assert!(error.ends_with("are free in `HOME/assets`"), "{error}");
     assert_eq!(world.mock.take_requests(), [""; 0]);
+}
+
+#[test]
+fn token_file_may_have_a_byte_order_mark() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for bytes in with_byte_order_marks("stored\r\n") {
+        std::fs::write(file.path(), bytes).unwrap();
+        let hub = with(&[("HF_TOKEN_PATH", file.path().to_str().unwrap())]);
+        assert_eq!(hub.token.as_deref(), Some("stored"));
+    }
 }
 
 #[test]

@@ -64,8 +64,7 @@ fn read_template(path: &Path) -> anyhow::Result<String> {
         );
     }
 
-    let bytes = std::fs::read(path).with_context(|| reading(path))?;
-    let text = roundhouse_proto::text::decode(&bytes).with_context(|| reading(path))?;
+    let text = roundhouse_proto::text::read(path).with_context(|| reading(path))?;
     Ok(text.replace("\r\n", "\n"))
 }
 

@@ -22,6 +22,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Write};
 use std::path::{Path, PathBuf};
 
+use roundhouse_proto::text::decode;
 use roundhouse_proto::{Digest, Limits, Quarantine, QuarantineReason, QuarantinedProblem, Verdict};
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
@@ -202,7 +203,8 @@ impl QuarantineFile {
             source,
         };
         let bytes = read_bytes(path).map_err(unreadable)?;
-        let json: Value = serde_json::from_slice(&bytes).map_err(|error| unreadable(error.into()))?;
+        let text = decode(&bytes).map_err(|error| unreadable(error.into()))?;
+        let json: Value = serde_json::from_str(&text).map_err(|error| unreadable(error.into()))?;
 
         check_version(path, &json)?;
         check_data_set(path, &json, info)?;
@@ -346,6 +348,7 @@ fn describe_value(value: &Value) -> String {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+    use roundhouse_tests::encodings::with_byte_order_marks;
     use serde_json::json;
 
     use super::*;
@@ -384,6 +387,23 @@ mod tests {
         let path = dir.path().join("q.json");
         std::fs::write(&path, text).unwrap();
         QuarantineFile::read(&path, &loaded.info, &loaded.problems)
+    }
+
+    #[test]
+    fn quarantine_may_have_a_byte_order_mark() {
+        let loaded = loaded();
+        let quarantine = json!({
+            "roundhouse_quarantine": 1,
+            "data_set": {"sha256": loaded.info.sha256},
+            "problems": [{"position": 1, "source_id": "one", "kind": "limit"}],
+        });
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in with_byte_order_marks(&quarantine.to_string()) {
+            std::fs::write(file.path(), bytes).unwrap();
+            let read = QuarantineFile::read(file.path(), &loaded.info, &loaded.problems).unwrap();
+            assert_eq!(read.reasons, BTreeMap::from([(1, QuarantineReason::Limit)]));
+        }
     }
 
     #[test]

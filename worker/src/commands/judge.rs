@@ -22,7 +22,7 @@ use roundhouse_judge::isolation::EXIT_REFUSED;
 use roundhouse_judge::language::{Interpreter, Toolchain};
 use roundhouse_judge::{LoadedEvaluation, SandboxPool};
 use roundhouse_proto::checker::{CHECKER_BYTES_MAX, CheckerFile};
-use roundhouse_proto::text::first_chars;
+use roundhouse_proto::text::{decode, first_chars};
 use roundhouse_proto::{
     Case, CaseResult, CaseRules, Comparator, Digest, EvaluateWork, Execution, Isolation, Language, Payload,
     StartMode, TestSet, Tier, Verdict,
@@ -238,11 +238,13 @@ fn checker(
 }
 
 fn parse(bytes: &[u8], file: &str) -> anyhow::Result<Vec<InputLine>> {
-    let numbered = bytes.split(|byte| *byte == b'\n').zip(1..);
+    let text = decode(bytes).with_context(|| format!("read programs from `{file}`"))?;
+
+    let numbered = text.lines().zip(1..);
     numbered
-        .filter(|(text, _)| !text.iter().all(u8::is_ascii_whitespace))
+        .filter(|(text, _)| !text.trim_ascii().is_empty())
         .map(|(text, line)| {
-            InputLine::parse(text)
+            InputLine::parse(text.as_bytes())
                 .map_err(|wrong| anyhow!("read programs from `{file}`, line {line}: {wrong}"))
         })
         .collect()
@@ -327,6 +329,7 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use roundhouse_proto::{Clip, FailedCall};
+    use roundhouse_tests::encodings::with_byte_order_marks;
 
     use super::*;
 
@@ -345,6 +348,16 @@ mod tests {
             "read programs from `f.jsonl`, line 3: field `language` is missing: expected a language such as \
              `python3` or `cpp`"
         );
+    }
+
+    #[test]
+    fn cases_may_have_a_byte_order_mark() {
+        let line = r#"{"id": 1, "language": "python3", "source": "", "input": "", "expected": "价"}"#;
+        for bytes in with_byte_order_marks(&format!("{line}\r\n{line}\r\n")) {
+            let lines = parse(&bytes, "f").unwrap();
+            let expected = Vec::from_iter(lines.into_iter().map(|line| line.expected));
+            assert_eq!(expected, ["价", "价"]);
+        }
     }
 
     #[test]

@@ -123,8 +123,7 @@ impl From<ListedPrice> for ModelPrice {
 /// Fails if the file cannot be read or is not a list of prices. The message includes the line number.
 pub(super) fn read(path: &Path) -> anyhow::Result<PriceTable> {
     let context = || format!("read the prices in `{}`", path.display());
-    let bytes = std::fs::read(path).with_context(context)?;
-    let text = text::decode(&bytes).with_context(context)?;
+    let text = text::read(path).with_context(context)?;
 
     let listed: BTreeMap<String, ListedPrice> = serde_json::from_str(&text).map_err(|error| {
         let hint = if text.contains(LITELLM_KEY) {

@@ -267,7 +267,7 @@ fn read_secret<T, E: Display>(
         return Err(FileError::new(what, path, why));
     }
 
-    let text = std::fs::read_to_string(path).map_err(failed)?;
+    let text = roundhouse_proto::text::read(path).map_err(failed)?;
     let open = OpenToOthers::check(path, &metadata);
     let secret = parse(&text).map_err(|why| FileError::new(what, path, why))?;
     Ok((secret, open))
@@ -278,6 +278,8 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use std::os::unix::fs::PermissionsExt;
+
+    use roundhouse_tests::encodings::with_byte_order_marks;
 
     use super::*;
 
@@ -380,5 +382,20 @@ mod tests {
         let of_root = [0o440, 0o444].map(|mode| is_open(mode, 0, 1000));
         assert_eq!(of_root, [false, true]);
         assert!(is_open(0o440, 1000, 1000) && is_open(0o440, 0, 0) && is_open(0o440, 1001, 1000));
+    }
+
+    #[test]
+    fn secrets_may_have_a_byte_order_mark() {
+        let saved = tempfile::NamedTempFile::new().unwrap();
+        for bytes in with_byte_order_marks(&file().to_text()) {
+            std::fs::write(saved.path(), bytes).unwrap();
+            assert_eq!(AccessFile::read(saved.path()).unwrap(), (file(), None));
+        }
+
+        let credential = file().credential;
+        for bytes in with_byte_order_marks(&format!("{}\r\n", credential.secret())) {
+            std::fs::write(saved.path(), bytes).unwrap();
+            assert_eq!(read_credential(saved.path()).unwrap(), (credential.clone(), None));
+        }
     }
 }

@@ -1,7 +1,6 @@
 //! `worker judge --listen`: starts the service, and stops it on a signal or when its parent ends.
 
-use std::fs::File;
-use std::io::{Read, Write as _};
+use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
@@ -12,6 +11,7 @@ use std::time::Duration;
 use anyhow::Context;
 use roundhouse_judge::isolation::EXIT_REFUSED;
 use roundhouse_judge::{SandboxPool, sandboxes_for, usable_cpus};
+use roundhouse_proto::text::{decode, read_bounded};
 use roundhouse_proto::{Language, StartMode, amounts};
 use roundhouse_runtime::access::Credential;
 use roundhouse_runtime::log::Message;
@@ -22,8 +22,8 @@ use crate::link::leaving::StopSignals;
 use crate::log::print_message;
 use crate::service::{HttpJudgeService, QueueLimits, ServedBenchmark, ServiceCapabilities, ShutdownPhase};
 
-/// Maximum number of bytes read from a credential file.
-const CREDENTIAL_BYTES_MAX: u64 = 4096;
+/// The maximum size of a credential file.
+const CREDENTIAL_BYTES_MAX: usize = 4096;
 /// The memory limit for programs on the SandboxFusion routes, unless `--memory-limit` is given.
 const MEMORY_BYTES: u64 = 2 << 30;
 /// The highest memory limit allowed when judging an answer on the `/judge` route, unless `--memory-limit` is given. It
@@ -229,7 +229,8 @@ fn check_exposure(address: SocketAddr, credential: Option<&Credential>) -> Resul
 
 fn credential(path: &Path) -> anyhow::Result<Credential> {
     let read = || -> anyhow::Result<Credential> {
-        let text = std::io::read_to_string(File::open(path)?.take(CREDENTIAL_BYTES_MAX))?;
+        let bytes = read_bounded(path, CREDENTIAL_BYTES_MAX)?;
+        let text = decode(&bytes)?;
         Ok(Credential::parse(&text)?)
     };
     read().with_context(|| format!("read the credential from `{}`", path.display()))
@@ -243,6 +244,8 @@ fn body_bytes(text: &str) -> Result<usize, String> {
 
 #[cfg(test)]
 mod tests {
+    use roundhouse_tests::encodings::with_byte_order_marks;
+
     use super::*;
 
     #[test]
@@ -270,6 +273,17 @@ mod tests {
                 check_exposure(address.parse()?, Some(&credential)),
                 Ok(Some(_))
             ));
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn credential_may_have_a_byte_order_mark() -> anyhow::Result<()> {
+        let secret = "x".repeat(32);
+        let file = tempfile::NamedTempFile::new()?;
+        for bytes in with_byte_order_marks(&format!("{secret}\r\n")) {
+            std::fs::write(file.path(), bytes)?;
+            assert_eq!(credential(file.path())?.secret(), secret);
         }
         Ok(())
     }

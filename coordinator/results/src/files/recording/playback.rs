@@ -8,6 +8,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use roundhouse_core::run::RunSpec;
+use roundhouse_proto::text::decode_stream;
 use roundhouse_proto::wire::{CALLS_MAX, TEXT_MAX_BYTES};
 use roundhouse_proto::{Digest, ProblemSpec, RecordedCall, Recording, Speaker, StopReason};
 use roundhouse_text::line::one_line;
@@ -143,7 +144,8 @@ impl LoadedRecording {
             });
         }
 
-        Self::parse(path, BufReader::new(file.take(FILE_BYTES_MAX)))
+        let text = decode_stream(file.take(FILE_BYTES_MAX)).map_err(unreadable(path))?;
+        Self::parse(path, BufReader::new(text))
     }
 
     fn parse(path: &Path, mut text: impl BufRead) -> Result<Self, PlaybackError> {
@@ -335,6 +337,8 @@ fn object(line: &[u8]) -> Result<Map<String, Value>, LineError> {
     if line.len() as u64 > LINE_BYTES_MAX {
         return Err(LineError::TooLong);
     }
+
+    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
     serde_json::from_slice(line).map_err(|error| LineError::NoObject {
         why: error.to_string(),
     })

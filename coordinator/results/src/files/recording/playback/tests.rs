@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
 use roundhouse_proto::{FinishReason, Usage};
+use roundhouse_tests::encodings::with_byte_order_marks;
 use roundhouse_tests::run_fixture::Fixture;
 
 use super::*;
@@ -46,6 +47,16 @@ fn call(source_id: &str, ask: u32) -> RecordedCall {
 
 fn parse(text: &str) -> Result<LoadedRecording, PlaybackError> {
     LoadedRecording::parse(Path::new("f"), text.as_bytes())
+}
+
+#[test]
+fn recording_may_have_a_byte_order_mark() {
+    let text = head() + &line("价", 1, 0);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for bytes in with_byte_order_marks(&text) {
+        std::fs::write(file.path(), bytes).unwrap();
+        assert_eq!(LoadedRecording::read(file.path()).unwrap(), parse(&text).unwrap());
+    }
 }
 
 #[test]
