@@ -12,7 +12,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
 };
-use roundhouse_proto::Digest;
+use roundhouse_proto::{Digest, text};
 use roundhouse_runtime::access::{ALPN, ClientIdentity};
 use rustls::RootCertStore;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
@@ -242,10 +242,11 @@ pub(super) struct TlsFiles {
 impl TlsFiles {
     /// Builds the configuration from the current files.
     pub(super) fn load(&self) -> Result<Arc<rustls::ServerConfig>, SecurityError> {
-        let read = |path: &Path| std::fs::read(path).map_err(io("read", path));
+        let read = |path: &Path| text::read(path).map_err(io("read", path));
         let certificate = read(&self.certificate)?;
         let key = read(&self.key)?;
-        let (chain, key) = identity(&certificate, &key).map_err(|why| damaged(&self.certificate, why))?;
+        let (chain, key) = identity(certificate.as_bytes(), key.as_bytes())
+            .map_err(|why| damaged(&self.certificate, why))?;
 
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = rustls::ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -254,7 +255,7 @@ impl TlsFiles {
         let builder = match &self.client_ca {
             None => builder.with_no_client_auth(),
             Some(path) => {
-                let roots = roots(&read(path)?).map_err(|why| damaged(path, why))?;
+                let roots = roots(read(path)?.as_bytes()).map_err(|why| damaged(path, why))?;
                 let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
                     .build()
                     .map_err(|error| damaged(path, error))?;
@@ -275,6 +276,8 @@ mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
     use std::os::unix::fs::PermissionsExt;
+
+    use roundhouse_tests::encodings::with_byte_order_marks;
 
     use super::*;
 
@@ -400,6 +403,26 @@ mod tests {
         ] {
             let error = files.load().unwrap_err().to_string();
             assert!(error.contains(named), "{error}");
+        }
+    }
+
+    #[test]
+    fn pem_files_may_have_a_byte_order_mark() {
+        let (_temp, dir) = security_dir();
+        let server = server_files(&dir, &names(&["tower"]), SystemTime::now()).unwrap();
+        let files = TlsFiles {
+            certificate: server.clone(),
+            key: server,
+            client_ca: Some(dir.file(AUTHORITY)),
+        };
+        let ca = read(&dir, AUTHORITY);
+
+        let saved_servers = with_byte_order_marks(&read(&dir, SERVER));
+        for (saved_server, saved_ca) in saved_servers.into_iter().zip(with_byte_order_marks(&ca)) {
+            std::fs::write(dir.file(SERVER), saved_server).unwrap();
+            std::fs::write(dir.file(AUTHORITY), saved_ca).unwrap();
+            files.load().unwrap();
+            assert_eq!(read_if_exists(&dir.file(AUTHORITY)).unwrap().as_ref(), Some(&ca));
         }
     }
 }

@@ -87,7 +87,7 @@ pub fn write_private(path: &Path, text: &str) -> Result<(), SecurityError> {
 
 /// Reads a file as text, or returns `None` if it does not exist.
 pub(super) fn read_if_exists(path: &Path) -> Result<Option<String>, SecurityError> {
-    if_found(fs::read_to_string(path)).map_err(io("read", path))
+    if_found(roundhouse_proto::text::read(path)).map_err(io("read", path))
 }
 
 pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SecurityError {

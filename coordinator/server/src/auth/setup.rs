@@ -231,7 +231,7 @@ impl Encryption {
         let ca = options
             .tls_ca
             .as_ref()
-            .map(|path| std::fs::read_to_string(path).map_err(io("read", path)));
+            .map(|path| roundhouse_proto::text::read(path).map_err(io("read", path)));
 
         let tls = ReloadableTlsAcceptor::start(files, || Ok(()))?;
         Ok(Self {

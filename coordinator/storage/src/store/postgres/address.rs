@@ -156,14 +156,9 @@ pub(super) fn password(file: Option<&Path>) -> Result<Option<String>, StoreError
         return Ok(password.filter(|password| !password.is_empty()));
     };
 
-    let password = read_password_file(path).map_err(|error| unreadable("the password", path, &error))?;
-    Ok(Some(password))
-}
-
-fn read_password_file(path: &Path) -> std::io::Result<String> {
-    let bytes = std::fs::read(path)?;
-    let text = text::decode(&bytes).map_err(std::io::Error::other)?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    let saved = text::read(path).map_err(|error| unreadable("the password", path, &error))?;
+    let password = saved.trim_end_matches(['\r', '\n']);
+    Ok(Some(password.to_owned()))
 }
 
 fn invalid(why: &str) -> StoreError {
@@ -199,8 +194,9 @@ fn tls(authorities: Option<&str>) -> Result<MakeRustlsConnect, StoreError> {
         Some(path) => {
             let failed =
                 |error: &dyn std::fmt::Display| unreadable("the certificates", Path::new(path), error);
-            let certificates: Vec<CertificateDer<'_>> = CertificateDer::pem_file_iter(path)
-                .and_then(Iterator::collect)
+            let pem = text::read(Path::new(path)).map_err(|error| failed(&error))?;
+            let certificates: Vec<CertificateDer<'_>> = CertificateDer::pem_slice_iter(pem.as_bytes())
+                .collect::<Result<_, _>>()
                 .map_err(|error| failed(&error))?;
 
             let (added, _ignored) = roots.add_parsable_certificates(certificates);
@@ -225,6 +221,8 @@ fn tls(authorities: Option<&str>) -> Result<MakeRustlsConnect, StoreError> {
 #[cfg(test)]
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
+
+    use roundhouse_tests::encodings::with_byte_order_marks;
 
     use super::*;
 
@@ -291,6 +289,16 @@ mod tests {
         ] {
             std::fs::write(file.path(), saved).unwrap();
             assert_eq!(password(Some(file.path())).unwrap().unwrap(), "a b ");
+        }
+    }
+
+    #[test]
+    fn root_certificate_may_have_a_byte_order_mark() {
+        let authority = rcgen::generate_simple_self_signed(["db.example".to_owned()]).unwrap();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in with_byte_order_marks(&authority.cert.pem()) {
+            std::fs::write(file.path(), bytes).unwrap();
+            tls(file.path().to_str()).unwrap();
         }
     }
 }
