@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use procfs::{Current as _, Meminfo};
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::ProblemSummary;
 use roundhouse_proto::{GivenProgram, ProblemSpec};
@@ -28,8 +29,8 @@ use crate::files::superseded;
 const OPEN_MAX: usize = 256;
 /// A batch with at least this many files syncs the entire file system instead of each file.
 const WITH_FILE_SYSTEM_MIN: usize = 32;
-/// The amount of unwritten data, in KiB, above which a host counts as busy.
-const UNWRITTEN_KIB_MAX: u64 = 32 << 10;
+/// The amount of unwritten data above which a host counts as busy.
+const UNWRITTEN_BYTES_MAX: u64 = 32 << 20;
 
 /// A batch of files. They are not guaranteed to be durable until [`FileBatch::finish`] returns.
 #[derive(Debug)]
@@ -152,27 +153,5 @@ impl FileBatch {
 }
 
 fn is_host_idle() -> bool {
-    let memory = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    unwritten_kib(&memory).is_some_and(|kib| kib <= UNWRITTEN_KIB_MAX)
-}
-
-/// Parses `/proc/meminfo` for the amount of data that is waiting to be written or is being written to disk.
-fn unwritten_kib(memory: &str) -> Option<u64> {
-    let kib = |name: &str| {
-        let value = memory.lines().find_map(|line| line.strip_prefix(name))?;
-        value.split_ascii_whitespace().next()?.parse::<u64>().ok()
-    };
-    Some(kib("Dirty:")? + kib("Writeback:")?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unwritten_size_is_dirty_plus_writeback() {
-        let memory = "Cached:  900 kB\nDirty:       12 kB\nWritebackTmp: 400 kB\nWriteback:  30 kB\n";
-        assert_eq!(unwritten_kib(memory), Some(42));
-        assert_eq!(unwritten_kib("Dirty: 12 kB\n"), None);
-    }
+    Meminfo::current().is_ok_and(|memory| memory.dirty + memory.writeback <= UNWRITTEN_BYTES_MAX)
 }
