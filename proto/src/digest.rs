@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use bytes::Bytes;
+use hex::FromHex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use sha2::{Digest as _, Sha256};
 
@@ -39,7 +40,10 @@ pub struct ParseDigestError(pub String);
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex(&self.0))
+        // Every stored record contains digests, and `hex::encode` takes several times as long.
+        let mut digits = [0; 64];
+        hex::encode_to_slice(self.0, &mut digits).expect("a byte has two digits");
+        f.write_str(str::from_utf8(&digits).expect("the digits are ASCII"))
     }
 }
 
@@ -52,14 +56,15 @@ impl fmt::Debug for Digest {
 impl FromStr for Digest {
     type Err = ParseDigestError;
     fn from_str(s: &str) -> Result<Self, Self::Err> {
-        let bytes = unhex(s).and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Self).ok_or_else(|| ParseDigestError(s.to_owned()))
+        FromHex::from_hex(s)
+            .map(Self)
+            .map_err(|_| ParseDigestError(s.to_owned()))
     }
 }
 
 impl Serialize for Digest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&hex(&self.0))
+        serializer.collect_str(self)
     }
 }
 
@@ -98,20 +103,6 @@ impl Payload {
     }
 }
 
-/// Encodes bytes as lowercase hex. This is hand-written because every stored record contains digests and the standard
-/// formatter is slow.
-pub fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let digit = |nibble: u8| char::from(DIGITS[usize::from(nibble)]);
-
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        text.push(digit(byte >> 4));
-        text.push(digit(byte & 15));
-    }
-    text
-}
-
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum PayloadText<'a> {
@@ -126,7 +117,7 @@ impl Serialize for Payload {
             Self::Blob(digest) => PayloadText::Blob(*digest),
             Self::Inline(bytes) => match std::str::from_utf8(bytes) {
                 Ok(text) => PayloadText::Text(text.into()),
-                Err(_) => PayloadText::Hex(hex(bytes)),
+                Err(_) => PayloadText::Hex(hex::encode(bytes)),
             },
         };
         stored.serialize(serializer)
@@ -137,23 +128,13 @@ impl<'de> Deserialize<'de> for Payload {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(match PayloadText::deserialize(deserializer)? {
             PayloadText::Text(text) => Self::Inline(text.into_owned().into()),
-            PayloadText::Hex(hex) => {
-                let bytes = unhex(&hex).ok_or_else(|| serde::de::Error::custom("odd hexadecimal text"))?;
+            PayloadText::Hex(digits) => {
+                let bytes = hex::decode(digits).map_err(serde::de::Error::custom)?;
                 Self::Inline(bytes.into())
             }
             PayloadText::Blob(digest) => Self::Blob(digest),
         })
     }
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(2) || !text.is_ascii() {
-        return None;
-    }
-    (0..text.len())
-        .step_by(2)
-        .map(|i| u8::from_str_radix(&text[i..i + 2], 16).ok())
-        .collect()
 }
 
 #[cfg(test)]

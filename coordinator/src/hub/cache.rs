@@ -18,7 +18,6 @@ use ring::digest::{Algorithm, Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use roundhouse_dataset::benchmark::download::{expand, files_in, is_pattern};
 use roundhouse_dataset::{FileSetIssue, is_one_series, missing_shards};
 use roundhouse_proto::Digest;
-use roundhouse_proto::digest::hex;
 use roundhouse_storage::new_file::NewFile;
 
 use super::error::{DownloadError, disk};
@@ -104,7 +103,7 @@ impl Checksum {
             let read = chunk.len();
             file.consume(read);
         }
-        Ok(Self::Hash(hex(context.finish().as_ref())))
+        Ok(Self::Hash(hex::encode(context.finish())))
     }
 }
 

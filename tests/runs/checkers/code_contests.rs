@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use roundhouse_proto::digest::hex;
 use roundhouse_tests::rng::SeededRng;
 use roundhouse_tests::sweep::only_seed;
 use roundhouse_tests::{TestDir, entries, json, workspace};
@@ -87,7 +86,7 @@ fn program_for(problem: &Value, output: &LabelledOutput) -> String {
         } else {
             expected
         };
-        by_input[test["input"].as_str().unwrap()] = hex(printed).into();
+        by_input[test["input"].as_str().unwrap()] = hex::encode(printed).into();
     }
     format!("import sys\nsys.stdout.buffer.write(bytes.fromhex({by_input}[sys.stdin.read()]))")
 }
@@ -251,7 +250,7 @@ fn prelude_compares_like_the_official_comparator() {
     let place = TestDir::new();
     let tests: Vec<Value> = pairs
         .iter()
-        .map(|[output, expected]| json!({"input": hex(output.as_bytes()), "output": expected}))
+        .map(|[output, expected]| json!({"input": hex::encode(output), "output": expected}))
         .collect();
     let row = json!({"name": "echo", "description": "Print the bytes.", "private_tests": tests});
     write(&place, "p.json", &json!([row]).to_string());

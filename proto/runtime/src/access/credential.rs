@@ -68,7 +68,7 @@ pub struct ParseCredentialError;
 impl Credential {
     /// Creates a credential from `secret`, which must come from a cryptographically secure random number generator.
     pub fn from_secret(secret: &[u8; SECRET_BYTES]) -> Self {
-        Self(format!("{PREFIX}{}", roundhouse_proto::digest::hex(secret)))
+        Self(format!("{PREFIX}{}", hex::encode(secret)))
     }
 
     /// Parses a credential, ignoring surrounding whitespace.

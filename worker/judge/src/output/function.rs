@@ -8,7 +8,6 @@
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
-use roundhouse_proto::digest::hex;
 use roundhouse_proto::{Clip, Digest, Harness};
 use roundhouse_sandbox::{self as sandbox, ProcessStart};
 
@@ -40,7 +39,7 @@ pub(crate) fn stdin(harness: Option<&Harness>, start: ProcessStart<'_>, input: &
 
 /// Encodes the driver's input for a test case.
 pub(crate) fn input(token: &str, entry_point: &str, case: &[u8]) -> Vec<u8> {
-    let head = format!("{token} {}\n", hex(entry_point.as_bytes()));
+    let head = format!("{token} {}\n", hex::encode(entry_point));
     [head.as_bytes(), case].concat()
 }
 
