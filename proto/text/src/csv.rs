@@ -1,5 +1,7 @@
 //! Formats CSV rows according to RFC 4180.
 
+use csv::{Terminator, WriterBuilder};
+
 /// The characters with which a spreadsheet's formula may begin.
 const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
 
@@ -11,7 +13,13 @@ pub fn row<'a>(cells: impl Iterator<Item = &'a str>) -> String {
 
 /// Formats a row whose texts have been through [`cell`]. A negative number must not, since it would become text.
 pub fn escaped_row(cells: &[String]) -> String {
-    format!("{}\r\n", cells.join(","))
+    let mut writer = WriterBuilder::new()
+        .terminator(Terminator::CRLF)
+        .from_writer(Vec::new());
+    writer.write_record(cells).expect("a vector accepts every write");
+
+    let bytes = writer.into_inner().expect("a vector accepts every write");
+    String::from_utf8(bytes).expect("the cells are UTF-8")
 }
 
 /// Removes the apostrophe that [`row`] has put before a formula.
@@ -22,16 +30,11 @@ pub fn without_formula_guard(text: &str) -> &str {
     formula.unwrap_or(text)
 }
 
-/// Escapes a cell. Text that a spreadsheet would treat as a formula is prefixed with an apostrophe.
+/// Puts an apostrophe before text that a spreadsheet would treat as a formula.
 pub fn cell(text: &str) -> String {
     let is_formula = text.starts_with(FORMULA_STARTS);
     let prefix = if is_formula { "'" } else { "" };
-    let text = format!("{prefix}{text}");
-
-    if text.contains([',', '"', '\n', '\r']) {
-        return format!("\"{}\"", text.replace('"', "\"\""));
-    }
-    text
+    format!("{prefix}{text}")
 }
 
 #[cfg(test)]
@@ -40,10 +43,10 @@ mod tests {
 
     #[test]
     fn formulas_and_quotes_are_escaped() {
-        let cells = ["=1+1", "a,\"b\"", "two\nlines", "plain"];
+        let cells = ["=1+1", "a,\"b\"", "two\nlines", "\r", "", "plain"];
         assert_eq!(
             row(cells.into_iter()),
-            "'=1+1,\"a,\"\"b\"\"\",\"two\nlines\",plain\r\n"
+            "'=1+1,\"a,\"\"b\"\"\",\"two\nlines\",\"'\r\",,plain\r\n"
         );
     }
 }
