@@ -12,7 +12,7 @@ mod http;
 mod transfer;
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow, bail};
 use reqwest::Url;
@@ -22,6 +22,7 @@ use roundhouse_proto::Digest;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_results::sentences::fill;
+use roundhouse_runtime::home::expand_tilde;
 use roundhouse_runtime::log::Message;
 use roundhouse_text::number::bytes;
 
@@ -116,7 +117,10 @@ impl Hub {
             .map(PathBuf::from)
             .or_else(std::env::home_dir)
             .unwrap_or_default();
-        let path = |name: &str| text(name).map(|value| expand_tilde(Path::new(&value), &user_home));
+        let path = |name: &str| {
+            let value = text(name)?;
+            Some(expand_tilde(&value, &user_home).unwrap_or_else(|| value.into()))
+        };
 
         let hub_home = path("HF_HOME").unwrap_or_else(|| {
             let caches = path("XDG_CACHE_HOME").unwrap_or_else(|| user_home.join(".cache"));
@@ -442,13 +446,6 @@ async fn locate(
         record: needs_record.then(|| repository.record(commit, &name)),
         ..data_file(checksum, bytes)
     })
-}
-
-fn expand_tilde(path: &Path, home: &Path) -> PathBuf {
-    match path.strip_prefix("~") {
-        Ok(rest) => home.join(rest),
-        Err(_) => path.to_owned(),
-    }
 }
 
 /// Returns the last segment of a URL. The URL was validated when the benchmark was loaded.

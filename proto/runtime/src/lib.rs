@@ -11,6 +11,7 @@ pub mod address;
 pub mod backoff;
 pub mod certificate;
 pub mod endpoint;
+pub mod home;
 pub mod http_server;
 pub mod log;
 pub mod monitoring;

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use roundhouse_proto::amounts;
+use roundhouse_runtime::home::expand_tilde;
 
 const MODEL: &str = "{model}";
 const PORT: &str = "{port}";
@@ -86,14 +87,10 @@ impl ServeCommand {
     }
 }
 
-/// Replaces a leading `~/` with the user's home directory.
+/// Replaces a leading `~` with the user's home directory.
 pub fn with_home(path: &str) -> String {
-    if let Some(home) = std::env::home_dir()
-        && let Some(rest) = path.strip_prefix("~/")
-    {
-        return home.join(rest).display().to_string();
-    }
-    path.to_owned()
+    let expanded = std::env::home_dir().and_then(|home| expand_tilde(path, &home));
+    expanded.map_or_else(|| path.to_owned(), |path| path.display().to_string())
 }
 
 impl FromStr for ServeCommand {
