@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// An exponential backoff whose delay doubles from `first` up to `longest`. The caller decides how many times to retry.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     /// The delay after the first failure.
     pub first: Duration,

@@ -10,6 +10,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::runs::pending_files::FILE_REQUESTS_MAX;
 use roundhouse_proto::link::{Hello, WorkerMsg};
 use roundhouse_proto::{Digest, Failure, FailureClass, JobId, JobKind, ProblemSpec, Role, WorkerId};
+use roundhouse_runtime::backoff::Backoff;
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
@@ -35,8 +36,10 @@ async fn driver_of_a_failing_store() -> DriverFixture {
     store.fail_after(0, CommitFault::Lost);
     let timings = CommitTimings {
         linger: Duration::ZERO,
-        pause_min: Duration::from_millis(1),
-        pause_max: Duration::from_millis(4),
+        backoff: Backoff {
+            first: Duration::from_millis(1),
+            longest: Duration::from_millis(4),
+        },
         close_max: Duration::from_millis(50),
     };
     let reopen = || {

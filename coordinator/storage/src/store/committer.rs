@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use roundhouse_core::record::StoreWrite;
 use roundhouse_proto::amounts::plural;
+use roundhouse_runtime::backoff::Backoff;
 use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
@@ -34,10 +35,8 @@ const BUSY_PAUSE: Duration = Duration::from_millis(3);
 pub struct CommitTimings {
     /// How long a batch waits for others while the committer is not busy. A longer wait means fewer syncs.
     pub linger: Duration,
-    /// The delay before the first retry. It doubles with each further retry.
-    pub pause_min: Duration,
-    /// The maximum delay. Retries continue for as long as the process runs.
-    pub pause_max: Duration,
+    /// The delays between retries, which continue for as long as the process runs.
+    pub backoff: Backoff,
     /// How long [`Committer::close`] keeps retrying.
     pub close_max: Duration,
 }
@@ -46,8 +45,10 @@ impl Default for CommitTimings {
     fn default() -> Self {
         Self {
             linger: Duration::ZERO,
-            pause_min: Duration::from_millis(100),
-            pause_max: Duration::from_secs(5),
+            backoff: Backoff {
+                first: Duration::from_millis(100),
+                longest: Duration::from_secs(5),
+            },
             close_max: Duration::from_secs(2),
         }
     }
@@ -293,7 +294,7 @@ impl<S: RecordStore, O: FnMut() -> Result<S, StoreError>, T> CommitterThread<S, 
     /// Commits `writes`, retrying until the commit succeeds. Returns an error only if the committer is closed in the
     /// meantime and runs out of time to retry.
     fn commit_with_retries(&mut self, writes: &[StoreWrite]) -> Result<(), String> {
-        let mut pause = self.timings.pause_min;
+        let mut failures: u32 = 0;
         let mut give_up_at = None;
 
         loop {
@@ -310,6 +311,8 @@ impl<S: RecordStore, O: FnMut() -> Result<S, StoreError>, T> CommitterThread<S, 
                 is_transient: error.is_transient(),
             });
 
+            failures = failures.saturating_add(1);
+            let mut pause = self.timings.backoff.after(failures);
             if self.queue.is_closed() {
                 let give_up_at = *give_up_at.get_or_insert_with(|| Instant::now() + self.timings.close_max);
                 let remaining = give_up_at.saturating_duration_since(Instant::now());
@@ -320,7 +323,6 @@ impl<S: RecordStore, O: FnMut() -> Result<S, StoreError>, T> CommitterThread<S, 
             }
 
             thread::park_timeout(pause);
-            pause = pause.saturating_mul(2).min(self.timings.pause_max);
         }
     }
 
@@ -406,8 +408,10 @@ mod tests {
 
     const QUICK: CommitTimings = CommitTimings {
         linger: Duration::ZERO,
-        pause_min: Duration::from_millis(1),
-        pause_max: Duration::from_millis(4),
+        backoff: Backoff {
+            first: Duration::from_millis(1),
+            longest: Duration::from_millis(4),
+        },
         close_max: Duration::from_millis(50),
     };
 
