@@ -29,6 +29,7 @@ use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
 use roundhouse_proto::link::WorkerMsg;
 use roundhouse_proto::{JobId, LeaseId};
 use roundhouse_runtime::log::Message;
+use roundhouse_text::number;
 use tokio::sync::watch;
 
 use crate::log::print_message;
@@ -297,7 +298,7 @@ impl OutboxInner {
                     "the spool at `{}` takes no more (limit {}); no new jobs are taken until the coordinator \
                      has acknowledged what is there, and nothing is lost while this worker runs",
                     self.dir.display(),
-                    size_text(self.limits.bytes_max)
+                    number::bytes(self.limits.bytes_max)
                 )));
             }
             self.notify();
@@ -309,22 +310,4 @@ impl OutboxInner {
 fn read_error(path: &Path, source: io::Error) -> OutboxError {
     let path = path.to_owned();
     OutboxError::Read { path, source }
-}
-
-/// Formats a byte count with a unit, such as `1.5 MiB`.
-pub(crate) fn size_text(bytes: u64) -> String {
-    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
-    if bytes < 1 << 10 {
-        return format!("{bytes} bytes");
-    }
-
-    let exponent = (bytes.ilog2() / 10).min(4);
-    let unit = UNITS[exponent as usize - 1];
-    let unit_bytes: u64 = 1 << (10 * exponent);
-    let tenths = bytes / (unit_bytes / 10);
-
-    match tenths % 10 {
-        0 => format!("{} {unit}", tenths / 10),
-        decimal => format!("{}.{decimal} {unit}", tenths / 10),
-    }
 }

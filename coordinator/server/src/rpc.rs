@@ -22,6 +22,7 @@ use roundhouse_proto::wire::{GRANTS_MAX, WIRE_INLINE_MAX, v1};
 use roundhouse_proto::{
     CoordinatorId, EvaluationReport, GenerationOutcome, Payload, RunId, SessionEvent, Work,
 };
+use roundhouse_runtime::backoff::Backoff;
 use roundhouse_runtime::protocol;
 use roundhouse_runtime::rpc::{invalid, link_server};
 use roundhouse_storage::blobs::{BlobError, BlobStore, fits_record};
@@ -70,11 +71,12 @@ const FINGERPRINT_JSON_MAX: usize = 90;
 /// The maximum number of messages per link whose large values are stored concurrently. Syncing many files together is
 /// much faster than syncing them one by one.
 const MESSAGES_AT_ONCE: usize = 16;
-/// The initial backoff before retrying a failed disk write.
-const DISK_PAUSE_MIN: Duration = Duration::from_millis(100);
-/// The maximum backoff before retrying a failed disk write. It is shorter than the timeout after which a silent worker
+/// The delays before retrying a failed disk write. The longest is shorter than the timeout after which a silent worker
 /// is considered lost.
-const DISK_PAUSE_MAX: Duration = Duration::from_secs(3);
+const DISK_BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(100),
+    longest: Duration::from_secs(3),
+};
 /// The maximum size, in bytes, of a message that carries several jobs. A single job stays well below the worker's 4 MiB
 /// message limit, even with a full transcript.
 const JOBS_BYTES_MAX: usize = 1 << 20;
@@ -355,7 +357,7 @@ impl LinkService {
         link: LinkId,
         mut msg: WorkerMsg,
     ) -> Result<WorkerMsg, CutOff> {
-        let mut pause = DISK_PAUSE_MIN;
+        let mut failures: u32 = 0;
         loop {
             let Err(error) = self.store_large_values(&mut msg).await else {
                 return Ok(msg);
@@ -363,8 +365,8 @@ impl LinkService {
 
             self.partial_uploads.make_room();
             self.blob_errors.send_replace(error.to_string());
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(DISK_PAUSE_MAX);
+            failures = failures.saturating_add(1);
+            tokio::time::sleep(DISK_BACKOFF.after(failures)).await;
             // Send a ping on the worker's behalf, because its real pings may be queued behind this message. Give up
             // once the driver has stopped.
             if !self.ping(link, 0).await {

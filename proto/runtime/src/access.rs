@@ -426,8 +426,8 @@ fn trusted_roots(
     file: Option<&LoadedAccessFile<'_>>,
 ) -> Result<RootCertStore, AccessError> {
     if let Some(path) = &options.tls_ca {
-        let pem =
-            std::fs::read_to_string(path).map_err(|why| FileError::new("the certificates", path, why))?;
+        let pem = roundhouse_proto::text::read(path)
+            .map_err(|why| FileError::new("the certificates", path, why))?;
         return parse_roots(&pem, path);
     }
     if let Some(file) = file

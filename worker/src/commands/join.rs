@@ -19,6 +19,7 @@ use roundhouse_proto::{CoordinatorId, Language, ProcessId, Role, amounts};
 use roundhouse_runtime::access::{CoordinatorAccess, CoordinatorArgs};
 use roundhouse_runtime::log::Message;
 use roundhouse_runtime::monitoring::MonitoringArgs;
+use roundhouse_text::number;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use uuid::Uuid;
@@ -38,7 +39,7 @@ use crate::llm::served::{ServeArgs, ServedModel};
 use crate::log::print_message;
 
 use crate::outbox::data_dir::{DataDir, DataDirChoice, DataDirError};
-use crate::outbox::{Outbox, OutboxLimits, size_text};
+use crate::outbox::{Outbox, OutboxLimits};
 use crate::slots::{JobResources, JudgingResources};
 
 /// Capacity of the queue of leased jobs that have not started yet. It exceeds the number of jobs that any worker
@@ -493,11 +494,11 @@ async fn data_dir(
 
 /// Writes the unacknowledged messages to disk, and tells the user where they are.
 async fn flush_outbox(outbox: &Outbox, data_dir: &DataDir, console: StderrSharing) -> ExitCode {
+    // Even an outbox without messages may have files to remove.
+    outbox.flush(FLUSH_TIMEOUT).await;
     if outbox.size().messages == 0 {
         return ExitCode::SUCCESS;
     }
-
-    outbox.flush(FLUSH_TIMEOUT).await;
     if console == StderrSharing::Shared {
         // No warning is needed, because a resumed run starts its workers with the same data directories.
         return ExitCode::SUCCESS;
@@ -510,7 +511,7 @@ async fn flush_outbox(outbox: &Outbox, data_dir: &DataDir, console: StderrSharin
     print_message(
         Message::warning(format!(
             "{count} {messages} not acknowledged ({} in `{dir}`)",
-            size_text(size.file_bytes)
+            number::bytes(size.file_bytes)
         ))
         .hint(format!(
             "to deliver the rest, run the same `worker join` again with `--data-dir {dir}`"

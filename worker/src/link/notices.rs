@@ -4,9 +4,10 @@ use std::time::{Duration, Instant};
 
 use roundhouse_proto::amounts::counted;
 use roundhouse_runtime::log::Message;
+use roundhouse_text::number;
 
 use crate::log::print_message;
-use crate::outbox::{OutboxSize, size_text};
+use crate::outbox::OutboxSize;
 
 /// How long the coordinator may be unreachable before the user sees a warning.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
@@ -204,7 +205,7 @@ fn resent_text(resent: OutboxSize) -> String {
     let messages = counted(resent.messages, "unacknowledged message");
     match resent.file_bytes {
         0 => format!("; resent {messages}"),
-        bytes => format!("; resent {messages} ({} on disk)", size_text(bytes)),
+        bytes => format!("; resent {messages} ({} on disk)", number::bytes(bytes)),
     }
 }
 
@@ -265,7 +266,7 @@ mod tests {
                 .line(later + Duration::from_secs(12), joined(3, 12 << 10))
                 .as_deref(),
             Some(
-                "joined http://h:1 again as host-1 (gen 8) after 13 s; resent 3 unacknowledged messages (12 \
+                "joined http://h:1 again as host-1 (gen 8) after 13 s; resent 3 unacknowledged messages (12.0 \
                  KiB on disk)"
             )
         );

@@ -522,19 +522,3 @@ async fn outbox_recovers_truncated_files_but_rejects_newer_versions() {
     );
     assert_eq!(refused.to_string(), expected);
 }
-
-#[test]
-fn sizes_are_formatted_with_unit_and_one_decimal() {
-    let sizes = [0, 1_023, 1 << 10, 1_600, 12 << 10, 1 << 20, 3 << 29, 1 << 40].map(size_text);
-    let expected = [
-        "0 bytes",
-        "1023 bytes",
-        "1 KiB",
-        "1.5 KiB",
-        "12 KiB",
-        "1 MiB",
-        "1.5 GiB",
-        "1 TiB",
-    ];
-    assert_eq!(sizes, expected);
-}

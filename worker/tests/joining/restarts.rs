@@ -349,17 +349,13 @@ async fn forced_exit_reports_undelivered_messages() {
     let bytes = std::fs::metadata(dir.path().join("spool/1-1.spool"))
         .unwrap()
         .len();
-    let tenths = bytes * 10 / 1_024;
+    let size = roundhouse_text::number::bytes(bytes);
     let expected = [
         format!("joined {url} as w (gen 1)"),
         format!("lost the connection to the coordinator at {url}; jobs keep running, reconnecting"),
         "finishing 1 job for at most 110 s; press Ctrl-C again to return them to the coordinator".to_owned(),
         "returning 1 job to the coordinator".to_owned(),
-        format!(
-            "warning: 1 message was not acknowledged ({}.{} KiB in `{path}`)",
-            tenths / 10,
-            tenths % 10
-        ),
+        format!("warning: 1 message was not acknowledged ({size} in `{path}`)"),
         format!("hint: to deliver the rest, run the same `worker join` again with `--data-dir {path}`"),
     ];
     assert_eq!(lines(&stderr), expected);

@@ -312,7 +312,7 @@ async fn storing_large_value_is_retried_until_disk_recovers() {
         },
     };
     let mut keeping = Box::pin(bench.service.store_large_values_with_retry(LinkId(1), msg));
-    let too_early = tokio::time::timeout(DISK_PAUSE_MIN * 2, &mut keeping).await;
+    let too_early = tokio::time::timeout(DISK_BACKOFF.first * 2, &mut keeping).await;
     assert!(too_early.is_err(), "it cannot be stored yet");
     std::fs::create_dir(&tmp).unwrap();
     assert!(keeping.await.is_ok());
