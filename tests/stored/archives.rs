@@ -5,6 +5,7 @@
 
 mod comparisons;
 mod fleets;
+mod remarks;
 mod reuse;
 mod stopped_runs;
 mod unpacked;
@@ -62,6 +63,15 @@ archives! {
     opens_b162ef9: "answers 2/2 2/2 2/2 2/2 +2, broken 3/4 +2, \
         fleet 0/3 cancelled (its method was edited) 2/3 2/3 2/3 3/4 4/5 +11, large 25/50 +0, long 3/4 +3, \
         paper 0/16 7/8 +0, recording.jsonl 3/4 +0, worded 2/3 +2, worded-recording.jsonl 2/3 +0", [];
+    opens_cec10de: "answers 2/2 2/2 10/14 incomplete (1 error) 2/2 3/3 +4, \
+        contests 1/4 1/4 1/4 1/4 3/4 3/4 3/4 3/4 +4, expired 3/4 +2, \
+        faults 0/8 incomplete (2 errors) 1/4 incomplete (2 errors) +0, \
+        finished 3/4 10/14 incomplete (1 error) 2/2 3/4 +0, \
+        fleet 0/1 0/1 1/1 1/2 1/2 1/2 1/2 cancelled (on request) 1/2 cancelled (replaced by --new) 1/4 1/4 \
+        10/14 incomplete (1 error) 2/2 2/2 2/2 2/2 2/3 cancelled (on request) 3/4 3/4 3/4 +27, \
+        gateway 3/4 +2, large 25/50 +0, odd-recording.jsonl 10/14 incomplete (1 error) +0, \
+        opened 2/2 10/14 incomplete (1 error) 2/2 3/3 3/4 +27, overlong-recording.jsonl 2/2 +0, \
+        own 2/4 +4, thinker-recording.jsonl 3/4 +0, variant 2/4 +2", [];
 }
 
 fn file_of(test: &str) -> String {
@@ -101,6 +111,12 @@ fn check(file: &str, outcomes: &str, flags: &[(&str, &str)]) {
         let scores = match part.as_str() {
             _ if archive.path(stopped_runs::BENCHMARK).exists() => {
                 let Some(scores) = stopped_runs::finish(&archive, part) else {
+                    continue;
+                };
+                scores
+            }
+            _ if archive.path(remarks::CONTEST_PROBLEMS).exists() => {
+                let Some(scores) = remarks::finish(&archive, part) else {
                     continue;
                 };
                 scores

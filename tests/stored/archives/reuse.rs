@@ -156,16 +156,22 @@ fn move_server_to_this_host(archive: &UnpackedArchive) {
         boot_id.trim(),
         network.display()
     );
+
+    replace_server(archive, STORED_SERVER, &address);
+}
+
+/// Replaces a server id in the fleet's store with the id that a worker derives from `address`.
+pub(super) fn replace_server(archive: &UnpackedArchive, stored_server: &str, address: &str) {
     let server = Digest::compute(address.as_bytes()).truncated().to_string();
 
     let store = sled::open(archive.path("fleet/data/db")).unwrap();
     for entry in store.iter() {
         let (key, value) = entry.unwrap();
         if let Ok(record) = str::from_utf8(&value)
-            && record.contains(STORED_SERVER)
+            && record.contains(stored_server)
         {
             store
-                .insert(key, record.replace(STORED_SERVER, &server).as_bytes())
+                .insert(key, record.replace(stored_server, &server).as_bytes())
                 .unwrap();
         }
     }

@@ -207,7 +207,11 @@ fn finish_fleet(archive: &UnpackedArchive) -> String {
     fs::remove_dir_all(&outdated[1]).unwrap();
 
     let calls_before = archive.calls_n();
-    let fleet = start_fleet(archive);
+    let generation = format!(
+        "--slots 1 --endpoint lab=http://127.0.0.1:{PORT}/v1 --api-key-file lab=key.txt \
+         --method mine=mine/method.py:solve"
+    );
+    let fleet = start_fleet(archive, STORED_DIR, &generation);
     wait_until("the finished run is written again", || finished_file.exists());
     assert_same_summary(&finished, &json(&finished_file));
     wait_until("`edited` waits for its wording", || {
@@ -246,7 +250,9 @@ fn finish_fleet(archive: &UnpackedArchive) -> String {
 }
 
 /// Starts the coordinator, and waits until both workers have joined.
-fn start_fleet(archive: &UnpackedArchive) -> Fleet {
+///
+/// The archive was made in `stored_dir`. `generation` has the flags that only the generation worker takes.
+pub(super) fn start_fleet(archive: &UnpackedArchive, stored_dir: &str, generation: &str) -> Fleet {
     let dir = archive.path("fleet").display().to_string();
     let mut fleet = Fleet::start_with(&[
         "--data-dir",
@@ -255,14 +261,12 @@ fn start_fleet(archive: &UnpackedArchive) -> Fleet {
         &format!("{dir}/out"),
     ]);
     fleet.worker_dir = archive.place.path().to_owned();
-    archive.move_paths(STORED_DIR, &archive.path("fleet/wgen/traced-files.json"));
+    archive.move_paths(stored_dir, &archive.path("fleet/wgen/traced-files.json"));
 
-    let generation = format!(
-        "--endpoint lab=http://127.0.0.1:{PORT}/v1 --api-key-file lab=key.txt --method mine=mine/method.py:solve"
-    );
+    let evaluation = format!("--slots 1 --python {SYSTEM_PYTHON}");
     let environment = [("PATH", "/usr/bin:/bin"), ("PYTHONDONTWRITEBYTECODE", "1")];
-    for (role, own) in [("eval", format!("--python {SYSTEM_PYTHON}")), ("gen", generation)] {
-        let flags = format!("--role {role} --name {role} --slots 1 --data-dir fleet/w{role} {own}");
+    for (role, own) in [("eval", evaluation.as_str()), ("gen", generation)] {
+        let flags = format!("--role {role} --name {role} --data-dir fleet/w{role} {own}");
         let flags: Vec<&str> = flags.split(' ').collect();
 
         let worker = fleet.join(&flags, &environment);
@@ -305,19 +309,23 @@ fn undo_edit(archive: &UnpackedArchive) {
 fn continue_run(archive: &UnpackedArchive, fleet: &Fleet, command: &str, name: &str) -> Vec<Value> {
     requests_during(archive, || {
         archive.coordinator(&format!("{command} {name} --coordinator {}", fleet.url));
-
-        wait_until(&format!("`{name}` is at rest"), || {
-            let runs = status(fleet, name);
-            runs.as_array()
-                .unwrap()
-                .iter()
-                .all(|run| run["state"] != "active")
-        });
+        wait_for_rest(fleet, name);
     })
 }
 
+/// Waits until none of an experiment's runs is active.
+pub(super) fn wait_for_rest(fleet: &Fleet, name: &str) {
+    wait_until(&format!("`{name}` is at rest"), || {
+        let runs = status(fleet, name);
+        runs.as_array()
+            .unwrap()
+            .iter()
+            .all(|run| run["state"] != "active")
+    });
+}
+
 /// Returns the status of each run of an experiment.
-fn status(fleet: &Fleet, name: &str) -> Value {
+pub(super) fn status(fleet: &Fleet, name: &str) -> Value {
     let ran = fleet.client(&["status", name, "--json"]);
     let mut status: Value = ran.stdout.parse().expect(&ran.stderr);
     status["runs"].take()
@@ -327,16 +335,16 @@ fn run_command(flags: &str) -> String {
     format!("run --base-url http://127.0.0.1:{PORT}/v1 --problems problems.jsonl {flags}")
 }
 
-fn first_run(archive: &UnpackedArchive, dir: &str) -> PathBuf {
+pub(super) fn first_run(archive: &UnpackedArchive, dir: &str) -> PathBuf {
     runs_below(&archive.path(dir)).remove(0)
 }
 
-fn summary(run_dir: &Path) -> Value {
+pub(super) fn summary(run_dir: &Path) -> Value {
     json(&run_dir.join("summary.json"))["summary"].take()
 }
 
 /// Returns the kinds of the caveats of a summary or a comparison.
-fn caveat_kinds(result: &Value) -> Vec<&str> {
+pub(super) fn caveat_kinds(result: &Value) -> Vec<&str> {
     let caveats = result["caveats"].as_array().unwrap();
     caveats
         .iter()
@@ -346,13 +354,8 @@ fn caveat_kinds(result: &Value) -> Vec<&str> {
 
 /// Returns the requests about a problem that the archive's server receives while `action` runs.
 fn requests_during(archive: &UnpackedArchive, action: impl FnOnce()) -> Vec<Value> {
-    let read_log = || fs::read_to_string(archive.path("calls.jsonl")).unwrap_or_default();
-    let earlier_count = read_log().lines().count();
-
-    action();
-
-    let request_in = |line: &str| line.parse::<Value>().unwrap()["request"].take();
-    read_log().lines().skip(earlier_count).map(request_in).collect()
+    let calls = archive.calls_during(action);
+    calls.into_iter().map(|mut call| call["request"].take()).collect()
 }
 
 /// Asserts that a run has made its three remaining calls with the limit for a model that reasons.

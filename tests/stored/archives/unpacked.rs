@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::run_outcome::assert_calls_are_unique;
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, json};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The port of the model server that the archives' runs have stored.
 const STORED_PORT: &str = ":25001/";
 /// The weights that the model server has named, in the archives that store them.
 pub(super) const WEIGHTS: &str = "weights/mock";
+/// The start of the label of a call that the server of cec10de always rejects. Such a call costs nothing.
+const REJECTED_CALL: &str = "odd 10 ";
 
 pub(super) struct UnpackedArchive {
     pub(super) place: TestDir,
@@ -66,10 +68,16 @@ impl UnpackedArchive {
 
     /// Runs the coordinator with the words of `line`, and with the system's Python.
     pub(super) fn try_coordinator(&self, line: &str) -> ProcessOutput {
+        self.try_coordinator_with(line, &[])
+    }
+
+    /// Like [`Self::try_coordinator`], but with additional environment variables.
+    pub(super) fn try_coordinator_with(&self, line: &str, environment: &[(&str, &str)]) -> ProcessOutput {
         let mut command = self.place.command(&coordinator());
         command.args(line.split_whitespace()).env("PATH", "/usr/bin:/bin");
         // A fleet without credentials reuses only the runs of the same user name.
         command.env("USER", "lab");
+        command.envs(environment.iter().copied());
         ProcessOutput::of(command.output().unwrap())
     }
 
@@ -82,8 +90,29 @@ impl UnpackedArchive {
 
     /// Counts the answered calls about a problem, also those to the server that an experiment has started.
     pub(super) fn calls_n(&self) -> usize {
-        let served = fs::read_to_string(self.path("calls.jsonl")).unwrap_or_default();
-        self.model.valid_requests().iter().filter_map(addend).count() + served.lines().count()
+        let served = self.served_lines();
+        self.model.valid_requests().iter().filter_map(addend).count() + served.len()
+    }
+
+    /// Returns the calls that the archive's own server logs while `action` runs.
+    pub(super) fn calls_during(&self, action: impl FnOnce()) -> Vec<Value> {
+        let earlier_count = self.served_lines().len();
+
+        action();
+
+        let lines = self.served_lines();
+        lines[earlier_count..]
+            .iter()
+            .map(|line| line.parse().unwrap())
+            .collect()
+    }
+
+    /// Reads the log of the archive's own server, without the calls that it always rejects.
+    fn served_lines(&self) -> Vec<String> {
+        let log = fs::read_to_string(self.path("calls.jsonl")).unwrap_or_default();
+        let rejected = format!("\"label\": \"{REJECTED_CALL}");
+        let lines = log.lines().filter(|line| !line.contains(&rejected));
+        lines.map(str::to_owned).collect()
     }
 }
 

@@ -1,0 +1,77 @@
+//! Compares a summary that the release wrote with the one that is written again from its store, in any wording.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use roundhouse_tests::json;
+use serde_json::Value;
+
+use super::assert_labels;
+use crate::stored::archives::assert_same_summary;
+use crate::stored::archives::stopped_runs::caveat_kinds;
+use crate::stored::archives::unpacked::UnpackedArchive;
+
+/// The keys whose values are sentences for the reader, at any depth of a summary.
+const WORDED_KEYS: [&str; 4] = ["caveats", "failure_message", "notes", "remarks"];
+
+/// Deletes the summary of a finished run. `report` must write it again without a call.
+pub(super) fn report_again(archive: &UnpackedArchive, run_dir: &Path) {
+    let stored = StoredSummary::take(run_dir);
+
+    let in_archive = run_dir.strip_prefix(archive.place.path()).unwrap();
+    let calls = archive.calls_during(|| _ = archive.coordinator(&format!("report {}", in_archive.display())));
+
+    assert_labels(&calls, &[]);
+    stored.assert_is_kept();
+}
+
+/// The contents of a `summary.json` that the release wrote.
+pub(super) struct StoredSummary {
+    file: PathBuf,
+    contents: Value,
+}
+
+impl StoredSummary {
+    /// Reads a run's summary, and deletes its file.
+    pub(super) fn take(run_dir: &Path) -> Self {
+        let file = run_dir.join("summary.json");
+        let contents = json(&file);
+
+        fs::remove_file(&file).unwrap();
+        Self { file, contents }
+    }
+
+    pub(super) fn is_written_again(&self) -> bool {
+        self.file.exists()
+    }
+
+    /// Asserts that the file has all stored values and kinds of caveats. A later release may add others.
+    pub(super) fn assert_is_kept(&self) {
+        let now = json(&self.file);
+        let mut figures = self.contents.clone();
+        remove_wording(&mut figures);
+        assert_same_summary(&figures, &now);
+
+        let (stored, now) = (&self.contents["summary"], &now["summary"]);
+        if stored["caveats"].is_array() {
+            for kind in caveat_kinds(stored) {
+                assert!(
+                    caveat_kinds(now).contains(&kind),
+                    "no `{kind}` in {}",
+                    self.file.display()
+                );
+            }
+        }
+    }
+}
+
+fn remove_wording(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|key, _| !WORDED_KEYS.contains(&key.as_str()));
+            fields.values_mut().for_each(remove_wording);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_wording),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
