@@ -519,12 +519,21 @@ hint: `worker join --role eval`
     #[tokio::test]
     async fn budget_hint_names_the_matching_flag() {
         let fake = crate::client::fake::Fake::start().await;
-        for (reason, flag) in [
-            ("budget: $5.0000 of $5.00 used", " --budget "),
-            ("budget: 149 of 100 tokens used", " --budget-tokens "),
+        for (cause, reason, flag) in [
+            (
+                v1::PauseCause::BudgetDollars,
+                "budget: $5.0000 of $5.00 used",
+                " --budget ",
+            ),
+            (
+                v1::PauseCause::BudgetTokens,
+                "budget: 149 of 100 tokens used",
+                " --budget-tokens ",
+            ),
         ] {
             let mut paused = status(1);
             (paused.state, paused.reason) = (v1::RunState::Paused.into(), reason.to_owned());
+            paused.set_pause_cause(cause);
             let paused = SeenRun::try_from(paused).unwrap();
             assert!(next_step(&fake.client(), &paused).unwrap().contains(flag));
             let json = serde_json::to_value(&paused).unwrap();

@@ -85,7 +85,8 @@ fn call_becomes_unaccounted_after_grace_period() {
 #[test]
 fn restarting_a_worker_leaves_its_call_unaccounted() {
     let mut bench = serving(&paid(1, |_| {}));
-    bench.on(joined(2, local(1, 1)));
+    bench.on(lost(1));
+    bench.on(joined(2, next_process(local(1, 1))));
     bench.on(inventory(2, &[]));
     assert_eq!(unaccounted(&bench), (1, 1));
 }

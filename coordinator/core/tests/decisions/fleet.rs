@@ -121,7 +121,7 @@ fn returning_worker_keeps_only_jobs_it_reports() {
     bench.on(lost(1));
     bench.pass(29_999);
     bench.on(Event::Ticked);
-    bench.on(joined(2, hello(1, 2, 0)));
+    bench.on(joined(2, next_process(hello(1, 2, 0))));
     let back = JobRecord {
         job: generate(2),
         busy_ms: 29_999,

@@ -319,6 +319,12 @@ pub(crate) fn hello(n: u8, generation: u32, evaluation: u32) -> Box<Hello> {
     })
 }
 
+/// Builds the `Hello` of the same worker's next process.
+pub(crate) fn next_process(mut hello: Box<Hello>) -> Box<Hello> {
+    hello.process = roundhouse_proto::ProcessId(worker(u8::MAX).0);
+    hello
+}
+
 /// Builds the `Hello` of a generation worker that offers endpoints. If an entry in `endpoints` includes a reason, that
 /// endpoint has rejected the worker's key.
 pub(crate) fn hello_offering(n: u8, slots: u32, endpoints: &[(&str, Option<&str>)]) -> Box<Hello> {

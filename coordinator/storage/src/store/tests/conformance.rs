@@ -355,7 +355,10 @@ fn each_write_is_journaled_under_its_run() {
     let line = |commit, of, write| JournalLine { commit, of, write };
     assert_eq!(
         lines(&dir.path().join("events.jsonl")),
-        [line(1, 1, StoreWrite::Epoch(1))]
+        [
+            line(1, 2, StoreWrite::Schema(6)),
+            line(1, 2, StoreWrite::Epoch(1))
+        ]
     );
     assert_eq!(lines(&journal::run_file(dir.path(), run(2))), [line(2, 3, other)]);
     assert_eq!(
