@@ -16,6 +16,7 @@ pub mod digest;
 pub mod evaluation;
 pub mod external_method;
 pub mod extraction;
+mod extraction_changes;
 mod gap;
 pub mod ids;
 pub mod language;

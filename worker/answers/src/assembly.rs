@@ -3,7 +3,7 @@
 //! A resumed session compares its programs with the stored ones, so any change to this module's output requires a new
 //! [`roundhouse_proto::ExtractionVersion`].
 
-use roundhouse_proto::{AssemblyRules, CodeGap, ExtractionRule, ExtractionVersion, FinishReason, TaskType};
+use roundhouse_proto::{AssemblyRules, CodeGap, ExtractionRule, FinishReason, TaskType};
 
 use crate::extraction::{self, definitions, driven};
 use crate::joined::JoinedTask;
@@ -81,7 +81,7 @@ impl<'a> CodeAssembler<'a> {
     /// Returns a bare program without the blanks that a tokenizer, or the end of the reasoning, has left before it. Before
     /// a function's body or an infill, they may be indentation.
     fn without_first_blanks<'r>(&self, reply: &'r str) -> Option<&'r str> {
-        if self.rules.version <= ExtractionVersion::SIXTH || self.gap.is_some() || reply.contains("```") {
+        if !self.rules.version.drops_first_blanks() || self.gap.is_some() || reply.contains("```") {
             return None;
         }
 
@@ -133,7 +133,7 @@ impl<'a> CodeAssembler<'a> {
     /// Returns the reply's other program if `code` only quotes the statement. A reply to a repair task may show the
     /// faulty program after its fix.
     fn instead_of_quote(&self, reply: &str, finish: FinishReason, code: &str) -> Option<String> {
-        if self.rules.version <= ExtractionVersion::THIRD {
+        if !self.rules.version.skips_quoted_statement() {
             return None;
         }
 
@@ -178,7 +178,7 @@ impl<'a> CodeAssembler<'a> {
         // A whole function may also have been rewritten before or after the gap.
         let is_rewritten =
             self.redefines_function(code) && (self.redefines_function(&kept) || kept.contains("return"));
-        (self.rules.version > ExtractionVersion::FOURTH && repeats_neighbours && !is_rewritten)
+        (self.rules.version.drops_repeated_neighbours() && repeats_neighbours && !is_rewritten)
             .then_some(kept)
     }
 

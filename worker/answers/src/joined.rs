@@ -52,7 +52,7 @@ impl<'a> JoinedTask<'a> {
         version: ExtractionVersion,
     ) -> Self {
         let instruction = match statement.rsplit_once("\n```") {
-            Some((_, after)) if version > ExtractionVersion::SECOND => after,
+            Some((_, after)) if version.reads_repair_instruction() => after,
             Some(_) | None => "",
         };
 
@@ -94,7 +94,7 @@ impl<'a> JoinedTask<'a> {
             }
         }
 
-        self.version > ExtractionVersion::SECOND && self.as_plain_code(code).is_some()
+        self.version.fits_whole_files() && self.as_plain_code(code).is_some()
     }
 
     /// Whether `program` leaves braces open. This is the case for a problem statement followed by a base model's
@@ -106,7 +106,7 @@ impl<'a> JoinedTask<'a> {
     /// Builds the program that the tests are appended to. The result lists any import lines that were added.
     pub(crate) fn fit(&self, code: &str) -> PatchedProgram {
         let code = code.trim_end().strip_suffix(PHP_CLOSING_TAG).unwrap_or(code);
-        if self.version > ExtractionVersion::SECOND
+        if self.version.fits_whole_files()
             && let Some(fitted) = self.fit_whole(code)
         {
             return fitted;
@@ -371,7 +371,7 @@ impl<'a> JoinedTask<'a> {
 
     /// Whether the problem statement's imports go into a module of their own, where they cannot conflict with the code.
     fn isolates_imports(&self) -> bool {
-        self.version > ExtractionVersion::SECOND && self.language == Language::Rust
+        self.version.isolates_rust_imports() && self.language == Language::Rust
     }
 }
 

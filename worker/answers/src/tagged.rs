@@ -33,7 +33,7 @@ pub(crate) fn text(reply: &str, version: ExtractionVersion) -> &str {
     let indentation = before.rsplit('\n').next().unwrap_or(before);
     let is_separator = indentation == " " || (tagged.is_some() && indentation == before);
 
-    if version <= ExtractionVersion::THIRD || (is_separator && !bare.contains('\n')) {
+    if !version.keeps_tagged_indentation() || (is_separator && !bare.contains('\n')) {
         bare
     } else {
         &text[before.len() - indentation.len()..]

@@ -3,8 +3,6 @@
 //! Some papers' harnesses import all of `typing` before each program, so their copies of a benchmark lack the import. An
 //! answer that repeats such a signature must not fail for it.
 
-use roundhouse_proto::ExtractionVersion;
-
 use crate::signature::{ProvidedSignature, top_level};
 use crate::{patch, python};
 
@@ -24,7 +22,7 @@ pub(crate) struct TypingImport {
 impl TypingImport {
     /// Returns `None` if the statement lacks nothing.
     pub(crate) fn for_signature(signature: &ProvidedSignature) -> Option<Self> {
-        if signature.version <= ExtractionVersion::FIFTH {
+        if !signature.version.supplies_typing_names() {
             return None;
         }
 

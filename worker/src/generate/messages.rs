@@ -4,7 +4,7 @@
 //! rebuilt from the session's history for each call, so that a resumed session sends identical bytes.
 
 use roundhouse_answers::fence;
-use roundhouse_proto::{ExtractionVersion, Speaker, TesterMode};
+use roundhouse_proto::{Speaker, TesterMode};
 
 use crate::generate::prompts::{Prompt, PromptError, PromptValues};
 use crate::generate::session::GenerationSession;
@@ -138,8 +138,8 @@ pub(crate) fn values_of(session: &GenerationSession) -> PromptValues<'_> {
     let task = &session.task;
     let settings = &task.settings;
 
-    // An older run keeps its messages.
-    let is_joined = task.task_type.is_joined() && settings.extraction_version > ExtractionVersion::FOURTH;
+    let is_joined =
+        task.task_type.is_joined() && settings.extraction_version.names_language_of_joined_tests();
     let language = if is_joined
         && let Ok(rules) = settings.language.joined()
         && let Some(title) = &rules.title

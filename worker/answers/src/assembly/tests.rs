@@ -1,13 +1,13 @@
 //! Tests of the way from an answer to its program.
 
-use roundhouse_proto::Language;
+use roundhouse_proto::{ExtractionVersion, Language};
 
 use super::*;
 
 const RULES: AssemblyRules<'_> = AssemblyRules {
     language: Language::Python3,
     extraction: ExtractionRule::Usual,
-    version: roundhouse_proto::ExtractionVersion::CURRENT,
+    version: ExtractionVersion::CURRENT,
     preamble: "",
     adds_missing: true,
     has_driver: false,

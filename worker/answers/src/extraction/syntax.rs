@@ -142,7 +142,7 @@ impl ExtractionSyntax {
     }
 
     fn reads_any_python_statement(self) -> bool {
-        self.is_python && self.version > ExtractionVersion::FIFTH
+        self.is_python && self.version.reads_any_python_statement()
     }
 
     /// Whether a line starts a statement, including one that is only valid inside a function.

@@ -75,7 +75,7 @@ pub fn without_thinking(reply: &str, version: ExtractionVersion) -> SplitReply {
 /// Like [`without_thinking`] for a base model's answer, which continues its prompt and so keeps its whitespace.
 pub fn split_completion(answer: &str, version: ExtractionVersion) -> SplitReply {
     let marks = KnownMarks(version);
-    if !marks.follows_quotes() {
+    if !version.follows_quotes() {
         return SplitReply::whole(answer);
     }
 
@@ -104,11 +104,6 @@ struct KnownMarks(ExtractionVersion);
 impl KnownMarks {
     fn groups(self) -> impl Iterator<Item = &'static ModelMarks> + Clone {
         ModelMarks::known_to(self.0)
-    }
-
-    /// Whether quoted marks are found with [`QuotedParts`]. Older versions look only at the character after a mark.
-    fn follows_quotes(self) -> bool {
-        self.0 > ExtractionVersion::SECOND
     }
 
     /// Splits off reasoning that only plain words set apart.
@@ -195,7 +190,7 @@ impl KnownMarks {
     fn tags(self, reply: &str) -> Vec<ThinkingTag> {
         let quoted = LazyCell::new(|| QuotedParts::find(reply));
         let is_quoted = |tag: &ThinkingTag| {
-            if self.follows_quotes() {
+            if self.0.follows_quotes() {
                 return quoted.contains(&(tag.start..tag.end));
             }
             let after = &reply[tag.end..];
@@ -278,7 +273,7 @@ impl KnownMarks {
             let rest = text[end..].trim_start_matches([' ', '\t', '\r']);
             let is_last = rest.is_empty() || rest.starts_with('\n') || self.token(rest).is_some();
 
-            let ends_message = if self.follows_quotes() {
+            let ends_message = if self.0.follows_quotes() {
                 is_end_token(&text[..start], &text[start..end], is_last) && !quoted.contains(&(start..end))
             } else {
                 is_last

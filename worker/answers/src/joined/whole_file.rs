@@ -3,7 +3,6 @@
 
 use std::ops::Range;
 
-use roundhouse_proto::ExtractionVersion;
 use roundhouse_proto::language::{JoinedTestRules, words};
 
 use super::outline::{CodeDefinition, SourceOutline};
@@ -41,7 +40,7 @@ impl JoinedTask<'_> {
 
         let is_ambiguous =
             words(&rules.library_names).any(|taken| taken == name) && program.contains("using namespace std");
-        if is_ambiguous && self.open_braces == 1 && self.version > ExtractionVersion::FOURTH {
+        if is_ambiguous && self.open_braces == 1 && self.version.prefers_own_function_to_std() {
             // Such tests name the function without calling it, so its arguments cannot tell the two apart.
             program = format!("{}\n#define {name} ::{name}\n", program.trim_end());
         }

@@ -7,12 +7,12 @@ use super::{is_dotted, is_import, places_of, starts_statement};
 /// Whether a line begins an import.
 pub fn is_import_statement(line: &str, version: ExtractionVersion) -> bool {
     let is_plain = (line.starts_with("import ") || line.starts_with("from ")) && starts_statement(&[line]);
-    is_plain || (version > ExtractionVersion::FIFTH && begins_import(line))
+    is_plain || (version.reads_any_python_import() && begins_import(line))
 }
 
 /// Returns the names that an import statement binds.
 pub fn names_imported(statement: &str, version: ExtractionVersion) -> Vec<&str> {
-    if version <= ExtractionVersion::FIFTH {
+    if !version.reads_any_python_import() {
         return names_up_to_fifth_version(statement);
     }
 
