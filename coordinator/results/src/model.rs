@@ -11,6 +11,7 @@ pub mod copies;
 pub mod diagnosis;
 pub mod failures;
 pub(crate) mod history;
+pub(crate) mod judged_samples;
 pub mod measurement;
 pub mod method_faults;
 pub mod moment;

@@ -23,9 +23,9 @@ use roundhouse_text::number::percent;
 use serde::Serialize;
 
 use self::sides::{MissingAs, Sides};
-use super::retry::JudgedSamples;
 use super::run_pair::problem_id;
 use crate::model::caveat::Caveat;
+use crate::model::judged_samples::JudgedSamples;
 use crate::model::measurement::Difference;
 use crate::model::retry::{CostUnit, RetryPoint};
 use crate::model::run_data::{RunData, SampleTableRow};

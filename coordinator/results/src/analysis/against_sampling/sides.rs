@@ -6,8 +6,8 @@ use roundhouse_proto::StopReason;
 use serde::Serialize;
 
 use super::{Prices, costs};
-use crate::analysis::retry::{JudgedSample, JudgedSamples};
 use crate::analysis::run_pair::problem_id;
+use crate::model::judged_samples::{JudgedSample, JudgedSamples};
 use crate::model::retry::{CostUnit, ErrorCause};
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::summary::{SampleOutcome, SummaryDocument};
