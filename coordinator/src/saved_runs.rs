@@ -139,11 +139,7 @@ impl RunPath {
             return Ok(RunData::unfinished(self.problems()?));
         }
 
-        let mut text = String::new();
-        if let Some(mut file) = self.overview()
-            && file.read_to_string(&mut text).is_ok()
-            && let Ok(data) = serde_json::from_str::<RunData>(&text)
-        {
+        if let Some(data) = self.overview().and_then(overview::read) {
             return with_comparison_files(data.with_public_verdicts(&self.path), &self.path);
         }
         read_results(&self.path)

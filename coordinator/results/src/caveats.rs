@@ -162,7 +162,9 @@ mod tests {
     use crate::model::summary::SummaryDocument;
 
     fn kinds(summary: Value) -> Vec<&'static str> {
-        let summary: SummaryDocument = serde_json::from_value(summary).expect("these are keys of a summary");
+        let mut summary: SummaryDocument =
+            serde_json::from_value(summary).expect("these are keys of a summary");
+        summary.upgrade();
         Caveat::kinds(&summary.caveats())
     }
 

@@ -144,7 +144,7 @@ fn run_here(run: RunPath, library: &RunLibrary, live: &[LiveRun]) -> FoundRun {
     let figures = library.figures(&run);
     let live_run = in_progress(&run, live);
     let started = match (&figures, live_run) {
-        (Ok(Some(summary)), _) => summary.started().to_owned(),
+        (Ok(Some(summary)), _) => summary.started.clone(),
         (_, Some(live_run)) => started_of(live_run),
         (_, None) => last_change(&run.path).unwrap_or_default(),
     };

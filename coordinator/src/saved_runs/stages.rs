@@ -34,7 +34,7 @@ pub(crate) fn with_later_stages(
         let newest = versions
             .into_iter()
             .filter(RunData::has_ended)
-            .max_by_key(|stage| Some(stage.summary.as_ref()?.started().to_owned()));
+            .max_by_key(|stage| Some(stage.summary.as_ref()?.started.clone()));
         let Some(newest) = newest else { break };
         run.later_stages.push(newest);
     }

@@ -1,9 +1,5 @@
 //! Collects a run's public verdicts and costs, from which the curve of retrying follows.
 
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::sync::Arc;
-
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
 use roundhouse_proto::package::scoring::Scoring;
@@ -11,10 +7,8 @@ use roundhouse_proto::{CaseResult, EvaluationReport, ProblemSpec, Tier, Verdict}
 
 use super::points::share_of;
 use crate::files::blobs::BlobReader;
-use crate::files::evaluation::{EVALUATION_FILE, EvaluationView};
 use crate::files::judged::package_rules;
 use crate::files::ledger::sample_cost;
-use crate::files::run_dir::ProblemReader;
 use crate::model::judged_samples::{JudgedSample, JudgedSamples};
 use crate::model::retry::{CostUnit, ErrorCause, SampleCost};
 use crate::model::run_data::{RunData, SampleTableRow};
@@ -164,55 +158,6 @@ impl RunData {
         self.rows.iter().any(|row| {
             row.examples_unjudged || matches!(row.error_cause, Some(ErrorCause::Loss | ErrorCause::Refusal))
         })
-    }
-
-    /// Gives a run of an older release its public verdicts and its curve, if `run_dir` has every `evaluation.json`.
-    #[must_use]
-    pub fn with_public_verdicts(mut self, run_dir: &Path) -> Self {
-        if let Some(summary) = &self.summary
-            && summary.lacks_public_verdicts()
-            && let Some(verdicts) = self.read_public_verdicts(run_dir)
-        {
-            for (row, verdict) in self.rows.iter_mut().zip(verdicts) {
-                row.passed_public = verdict;
-            }
-
-            let points = JudgedSamples::from_run(&self).points();
-            if let Some(summary) = self.summary.as_mut().and_then(Arc::get_mut) {
-                summary.retry = Some(points);
-            }
-        }
-        self
-    }
-
-    fn read_public_verdicts(&self, run_dir: &Path) -> Option<Vec<Option<bool>>> {
-        let files = ProblemReader::open(run_dir).ok()?;
-
-        let mut has_public = BTreeMap::new();
-        let mut passed = vec![false; self.rows.len()];
-        for (row, passed) in self.rows.iter().zip(&mut passed) {
-            if row.verdict.is_empty() {
-                continue;
-            }
-            if !files.has(&row.id) {
-                return None;
-            }
-
-            let text = files.text(&row.id, EVALUATION_FILE).ok()??;
-            let mut tests = serde_json::from_str::<EvaluationView>(&text).ok()?.tests;
-            tests.retain(|test| test.tier == <&str>::from(Tier::Public));
-
-            has_public.insert(row.problem(), !tests.is_empty());
-            *passed = tests
-                .iter()
-                .all(|test| test.verdict == <&str>::from(Verdict::Accepted));
-        }
-
-        // If no sample of a problem has a program, nothing shows its tests. It is assumed to have public ones.
-        let verdict = |(row, passed): (&SampleTableRow, bool)| {
-            (has_public.get(row.problem()) != Some(&false)).then_some(passed)
-        };
-        Some(self.rows.iter().zip(passed).map(verdict).collect())
     }
 
     /// Returns the mean cost of the judged samples. If one is unknown, a finished run's total is divided instead.

@@ -242,7 +242,7 @@ impl Findings {
     }
 
     fn add_failed_imports(&mut self, failures: &FailureSummary, total: usize) {
-        let samples = failures.failed_import_count();
+        let samples = failures.failed_imports;
 
         // A single sample may have made up its library.
         if samples > 1 && !failures.advises(FailureRemedy::InstallLibrary) {

@@ -51,6 +51,16 @@ pub fn matching<R: BufRead>(mut overview: R, summary: impl Read, summary_bytes: 
     (found == expected.as_bytes()).then_some(overview)
 }
 
+/// Reads the second line of an overview. Returns `None` if it is damaged.
+pub fn read(mut line: impl Read) -> Option<RunData> {
+    let mut text = String::new();
+    line.read_to_string(&mut text).ok()?;
+
+    let mut data: RunData = serde_json::from_str(&text).ok()?;
+    data.upgrade();
+    Some(data)
+}
+
 fn first_line(summary: impl Read, bytes: u64) -> io::Result<String> {
     let mut head = Vec::new();
     summary.take(HEAD_BYTES).read_to_end(&mut head)?;

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::summary::{SummaryError, SummaryFile};
-use crate::model::retry::{ModelCalls, SampleCost};
+use crate::model::retry::ModelCalls;
 use crate::model::run_data::{RunData, SampleTableRow, SpeakerSpending};
 use crate::model::summary::{ProblemResult, SummaryDocument};
 
@@ -24,17 +24,21 @@ impl RunData {
         struct BriefResult(SampleTableRow);
 
         impl From<ProblemResult> for BriefResult {
-            fn from(result: ProblemResult) -> Self {
+            fn from(mut result: ProblemResult) -> Self {
+                result.upgrade();
                 Self(result.into())
             }
         }
 
-        let SummaryFile { summary, results } = SummaryFile::parse(summary)?;
-        let mut data = RunDataBuilder::new(Arc::new(summary), ledger);
+        let SummaryFile { summary, results } = SummaryFile::parse_as_stored(summary)?;
+        let mut builder = RunDataBuilder::new(Arc::new(summary), ledger);
         for BriefResult(row) in results {
-            data.add(row);
+            builder.add(row);
         }
-        Ok(data.finish())
+
+        let mut data = builder.finish();
+        data.upgrade();
+        Ok(data)
     }
 }
 
@@ -77,40 +81,12 @@ impl RunDataBuilder {
             row.seconds += calls.seconds;
         }
         row.first_call = self.calls.first_calls.get(&row.id).copied().flatten();
-
-        if row.copied.is_none()
-            && let Some(summary) = &self.data.summary
-        {
-            row.copied = summary.infer_copy(self.data.rows.len(), row.tokens);
-        }
-        if row.cost.is_none()
-            && let Some(summary) = &self.data.summary
-        {
-            row.cost = infer_cost(&row, summary);
-        }
-
         self.data.rows.push(row);
     }
 
     pub(crate) fn finish(self) -> RunData {
         self.data
     }
-}
-
-/// Infers a sample's cost in a run of an older release, which recorded only what was paid, and 0 tokens for an unknown
-/// number.
-fn infer_cost(row: &SampleTableRow, summary: &SummaryDocument) -> Option<SampleCost> {
-    let usage = &summary.token_usage;
-    let is_counted = usage.total.known().is_some() && (row.tokens > 0 || usage.calls_unaccounted == 0);
-    if !is_counted {
-        return None;
-    }
-
-    let is_paid_once = summary.exact_usd().is_some() && usage.reused.calls == 0 && usage.lost.calls == 0;
-    Some(SampleCost {
-        tokens: Some(row.tokens as f64),
-        cost_usd: if is_paid_once { row.usd } else { None },
-    })
 }
 
 #[derive(Deserialize)]

@@ -1,8 +1,9 @@
 //! Parses summary.json. Every reader of that file goes through this module.
 
+mod upgrade;
+
 use std::io::Read;
 
-use roundhouse_text::number::percent;
 use serde::de::{self, DeserializeOwned, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer as _, Serialize};
 use serde_json::Value;
@@ -20,9 +21,18 @@ pub(crate) struct SummaryFile<R = ProblemResult, S = SummaryDocument> {
     pub(crate) results: Vec<R>,
 }
 
-impl<R: DeserializeOwned> SummaryFile<R> {
-    /// Parses the whole file.
+impl SummaryFile {
+    /// Parses the whole file, and upgrades it to today's form.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, SummaryError> {
+        let mut file = Self::parse_as_stored(bytes)?;
+        file.upgrade();
+        Ok(file)
+    }
+}
+
+impl<R: DeserializeOwned> SummaryFile<R> {
+    /// Parses the whole file. The caller must upgrade it.
+    pub(super) fn parse_as_stored(bytes: &[u8]) -> Result<Self, SummaryError> {
         match serde_json::from_slice(bytes) {
             Ok(SummaryFile { summary, results }) => Ok(Self {
                 summary: SummaryDocument::from_json(summary)?,
@@ -61,12 +71,14 @@ impl SummaryDocument {
         let parsed =
             serde_json::Deserializer::from_reader(file).deserialize_map(StatisticsVisitor(&mut summary));
 
-        match (summary, parsed) {
+        let mut summary = match (summary, parsed) {
             // The visitor stops the parser with an error once it has the summary.
-            (Some(summary), _) => Self::from_json(summary),
-            (None, Err(error)) => Err(SummaryError::Shape(error)),
-            (None, Ok(())) => Err(SummaryError::Shape(de::Error::missing_field("summary"))),
-        }
+            (Some(summary), _) => Self::from_json(summary)?,
+            (None, Err(error)) => return Err(SummaryError::Shape(error)),
+            (None, Ok(())) => return Err(SummaryError::Shape(de::Error::missing_field("summary"))),
+        };
+        summary.upgrade();
+        Ok(summary)
     }
 
     fn from_json(summary: Value) -> Result<Self, SummaryError> {
@@ -81,11 +93,7 @@ impl SummaryDocument {
             return Err(SummaryError::Shape(de::Error::missing_field(key)));
         }
 
-        let mut summary: Self = serde_json::from_value(summary)?;
-        if summary.pass_at_1.is_none() && summary.has_score() {
-            summary.pass_at_1 = Some(percent(summary.passed as f64, summary.total as f64));
-        }
-        Ok(summary)
+        Ok(serde_json::from_value(summary)?)
     }
 }
 

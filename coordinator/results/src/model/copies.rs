@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::summary::SummaryDocument;
-
 /// The part of a sample that other runs have paid for.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -26,7 +24,7 @@ pub(crate) struct RunCopies {
     pub(crate) samples: usize,
     /// How many of them have calls of this run too.
     pub(crate) continued: usize,
-    /// The tokens of the copied calls.
+    /// The tokens of the copied calls, or 0 if the summary names only their source.
     pub(crate) tokens: u64,
     /// What this run paid for all of its own calls, if that is known.
     pub(crate) paid_usd: Option<f64>,
@@ -36,22 +34,5 @@ impl SampleCopy {
     /// Returns the runs that paid, as the exports list them.
     pub(crate) fn payers(&self) -> String {
         self.paid_by.join(";")
-    }
-}
-
-impl SummaryDocument {
-    /// Marks the sample at `index` in the summary of an older release, which names only the source of its first samples.
-    pub(crate) fn infer_copy(&self, index: usize, tokens: u64) -> Option<SampleCopy> {
-        let source = self.provenance.as_ref()?.source.as_ref()?;
-        if self.copies.is_some() || source.samples.is_some_and(|count| index >= count) {
-            return None;
-        }
-
-        Some(SampleCopy {
-            paid_by: vec![source.run.to_string()],
-            tokens,
-            own_calls: 0,
-            paid_usd: Some(0.0),
-        })
     }
 }

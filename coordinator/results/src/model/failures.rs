@@ -33,7 +33,7 @@ pub struct FailureSummary {
     pub exceptions: Vec<ExceptionCount>,
     /// The number of early failures.
     pub early: usize,
-    /// The number of samples that could not import a library. Releases up to 0.7 did not record it.
+    /// The number of samples that could not import a library.
     #[serde(skip_serializing_if = "is_default")]
     pub failed_imports: usize,
     /// The number of samples with a wrong result on a problem for which another variant has a checker.
@@ -45,16 +45,6 @@ pub struct FailureSummary {
 }
 
 impl FailureSummary {
-    /// Returns the number of samples that could not import a library. Older releases have counted only the exceptions.
-    pub fn failed_import_count(&self) -> usize {
-        let crashes = self
-            .exceptions
-            .iter()
-            .find(|exception| exception.name == "ModuleNotFoundError");
-        self.failed_imports
-            .max(crashes.map_or(0, |crashes| crashes.samples))
-    }
-
     /// Whether the warning about early failures already gives this advice.
     pub(crate) fn advises(&self, remedy: FailureRemedy) -> bool {
         self.warning

@@ -1,7 +1,7 @@
 //! summary.json, the machine-readable statistics of a run and the result of each problem.
 //!
 //! The same types are used to write and read the file. Most keys have defaults, because files from older releases and
-//! from other programs lack them.
+//! from other programs lack them. `files/summary/upgrade.rs` fills in those that follow from other keys.
 //! No reader needs the fields marked `skip_deserializing`, so they are skipped regardless of their content.
 #![expect(missing_docs, reason = "a field without a doc is what its name says")]
 
@@ -16,7 +16,7 @@ use roundhouse_proto::package::scoring::GroupPoints;
 use roundhouse_proto::run::benchmark::{BenchmarkRules, ProtocolDeparture};
 use roundhouse_proto::run::judging::LimitFrom;
 use roundhouse_proto::{Audit, Failure, ProblemSpec, Speaker, StopReason, Tier, Usage, Verdict, is_default};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use strum::IntoStaticStr;
 
 use super::answer_days::AnswerDays;
@@ -83,15 +83,10 @@ impl SummaryDocument {
         ScoreRange::compute(self.passed, without_verdict, self.total)
     }
 
-    /// Returns when the run began. The earliest files have only the time of its end.
-    pub fn started(&self) -> &str {
-        self.started.as_ref().unwrap_or(&self.timestamp)
-    }
-
     /// Whether the run began while `other` was in progress. Both times are local ones, in ISO 8601.
     pub fn began_during(&self, other: &Self) -> bool {
         // Starts are recorded in whole seconds, so two runs often have the same one.
-        self != other && other.started() <= self.started() && self.started() < other.timestamp.as_str()
+        self != other && other.started <= self.started && self.started < other.timestamp
     }
 
     pub(crate) fn data_set(&self) -> Option<&DataSet> {
@@ -167,8 +162,9 @@ pub struct SummaryDocument {
     pub(crate) schema_version: u64,
     pub run_id: String,
     pub(crate) status: String,
-    /// The name of the run's state, as in `status --json`. `None` in files of older releases.
-    pub(crate) state: Option<String>,
+    /// The name of the run's state, as in `status --json`.
+    #[serde(deserialize_with = "empty_if_null")]
+    pub(crate) state: String,
     /// Present only if the run has no score, because it only generated its programs.
     #[serde(skip_serializing_if = "is_default")]
     pub unjudged: bool,
@@ -195,7 +191,8 @@ pub struct SummaryDocument {
     pub(crate) pass_at_k: Vec<PassAt>,
     /// Empty without several samples and public verdicts. `None` in files of older releases.
     pub(crate) retry: Option<Vec<RetryPoint>>,
-    pub(crate) started: Option<String>,
+    #[serde(deserialize_with = "empty_if_null")]
+    pub started: String,
     pub lang: ReportLanguage,
     pub(crate) model: String,
     /// The model used by each speaker (analyst, coder or tester) that responded. Present only if the models differ.
@@ -204,7 +201,7 @@ pub struct SummaryDocument {
     /// Present only if a server named its model.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) answered_by: Vec<AnsweringModel>,
-    /// `None` if the time of no answer is known, and in files of older releases.
+    /// `None` if the time of no answer is known.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) answer_days: Option<AnswerDays>,
     #[serde(skip_serializing_if = "is_default")]
@@ -268,6 +265,11 @@ pub struct SummaryDocument {
     /// The caveats, for other programs. [`Self::caveats`] derives them again.
     #[serde(rename = "caveats")]
     pub(crate) saved_caveats: Vec<Caveat>,
+}
+
+/// Stored overviews have `null` for a text that their summary lacked.
+fn empty_if_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 /// A run's durations, in seconds.
@@ -432,6 +434,7 @@ pub(crate) struct ProblemResult {
     pub(crate) position: u32,
     #[serde(default)]
     pub(crate) sample: u32,
+    /// `None` only until a parsed result is upgraded.
     pub(crate) outcome: Option<SampleOutcome>,
     /// Present only if the problem has points, and the sample has a verdict.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -563,13 +566,8 @@ impl SampleOutcome {
 }
 
 impl ProblemResult {
-    /// Returns the outcome. The earliest files say only whether the sample passed.
     pub(crate) fn outcome(&self) -> SampleOutcome {
-        match self.outcome {
-            Some(outcome) => outcome,
-            None if self.passed => SampleOutcome::Passed,
-            None => SampleOutcome::Failed,
-        }
+        self.outcome.unwrap_or_default()
     }
 
     pub(crate) fn handicap(&self) -> Option<Handicap> {
@@ -616,10 +614,9 @@ impl ProblemResult {
         tests.find(|(_, test)| test.status != <&str>::from(Verdict::Accepted))
     }
 
-    /// Whether the tests ran in the program's process. Older releases did not write `joined`, and always ran a function
-    /// task's tests in that process.
+    /// Whether the tests ran in the program's process.
     pub(crate) fn is_joined(&self) -> bool {
-        self.joined.unwrap_or(self.entry_point.is_some())
+        self.joined == Some(true)
     }
 
     /// Returns the program, or `None` if generation has not ended. If generation failed, the program is just a comment,

@@ -149,12 +149,7 @@ pub struct ExportRequest<'a> {
 pub fn export(run_dir: &Path, request: ExportRequest<'_>) -> Result<ExportOutput, ExportError> {
     let path = run_dir.join(SUMMARY_FILE);
     let bytes = fs::read(&path).map_err(|source| ExportError::Read { path, source })?;
-    let SummaryFile { summary, mut results } = SummaryFile::<ProblemResult>::parse(&bytes)?;
-    for (index, result) in results.iter_mut().enumerate() {
-        if let Some(copy) = summary.infer_copy(index, result.tokens_used) {
-            result.copied = Some(copy);
-        }
-    }
+    let SummaryFile { summary, results } = SummaryFile::parse(&bytes)?;
 
     let files = ProblemReader::open(run_dir)?;
     let run = ExportedRun {

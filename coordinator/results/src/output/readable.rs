@@ -115,7 +115,7 @@ impl ReportText {
         self.fill(words.title, &[&data_set]);
         self.line(&rule());
         self.line("");
-        self.fill(words.started, &[&to_the_second(summary.started())]);
+        self.fill(words.started, &[&to_the_second(&summary.started)]);
         self.fill(words.data_set, &[&data_set]);
 
         for line in texts.copies.lines(summary) {

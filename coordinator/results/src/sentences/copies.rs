@@ -25,17 +25,16 @@ words! {
 impl CopyTexts {
     /// Says how many of a run's samples are copies, where they come from, and what the run paid itself.
     pub(crate) fn lines(&self, summary: &SummaryDocument) -> Vec<String> {
-        let Some(provenance) = &summary.provenance else {
+        let (Some(provenance), Some(copies)) = (&summary.provenance, &summary.copies) else {
             return Vec::new();
         };
+        let (samples, continued) = (copies.samples, copies.continued);
+        if samples == 0 {
+            return Vec::new();
+        }
+
         let names: Vec<&str> = provenance.sources().map(|source| source.name.as_str()).collect();
         let names = report_line(&names.join(", "), MESSAGE_CHARS_MAX);
-
-        let (samples, continued) = match (&summary.copies, &provenance.source) {
-            (Some(copies), _) if copies.samples > 0 => (copies.samples, copies.continued),
-            (None, Some(source)) => (source.samples.unwrap_or(summary.total), 0),
-            (Some(_), _) | (None, None) => return Vec::new(),
-        };
 
         // A run that reuses only single replies has no source.
         let (all, some) = if names.is_empty() {
@@ -51,7 +50,7 @@ impl CopyTexts {
         if continued > 0 {
             lines.push(fill(self.continued, &[&continued]));
         }
-        if let Some(paid) = summary.copies.as_ref().and_then(|copies| copies.paid_usd) {
+        if let Some(paid) = copies.paid_usd {
             lines.push(fill(self.paid, &[&usd(paid)]));
         }
         lines

@@ -22,7 +22,7 @@ use crate::files::session::NamedFile;
 use crate::files::summary::{SUMMARY_FILE, SummaryError, SummaryFile};
 use crate::files::{checkpoint, ledger};
 use crate::model::run_data::RunData;
-use crate::model::summary::ProblemResult;
+use crate::model::summary::{ProblemResult, SummaryDocument};
 use crate::output::readable::ReadableReport;
 
 /// Builds the reports of a run, one problem at a time.
@@ -74,7 +74,9 @@ impl<'a> ReportBuilder<'a> {
 
         file.summary.token_usage.per_problem_details = Vec::new();
         let figures_json = json(SUMMARY_FILE, &file.summary)?;
-        let figures = Arc::new(read_back(&figures_json)?);
+        let mut figures: SummaryDocument = read_back(&figures_json)?;
+        figures.upgrade();
+        let figures = Arc::new(figures);
         let ledger = ledger::ledger(run)?;
 
         Ok(Self {

@@ -27,7 +27,7 @@ const FREE: SampleCost = SampleCost {
 /// Returns one price for each model: the given one, or else that of the latest run that has one.
 pub(crate) fn common_prices<'r>(runs: impl Iterator<Item = &'r RunData>, given: &Prices) -> Prices {
     let mut summaries: Vec<&SummaryDocument> = runs.filter_map(|run| run.summary.as_deref()).collect();
-    summaries.sort_by_key(|summary| summary.started());
+    summaries.sort_by_key(|summary| &summary.started);
 
     let mut prices = Prices::new();
     for cost in summaries.iter().filter_map(|summary| summary.cost.as_ref()) {

@@ -8,8 +8,6 @@ use serde::Serialize;
 
 use super::sides::{Side, Sides};
 use crate::model::answer_days::AnswerDays;
-use crate::model::provenance::ProgramOrigin;
-use crate::model::summary::SummaryDocument;
 
 /// Sides that share a fingerprint still differ if this share of one side's answers has fingerprints that the other lacks.
 /// That happens when an edited method reuses its first replies, or an old baseline gets a few new samples.
@@ -63,7 +61,11 @@ pub(crate) struct DifferentDays {
 impl DifferentDays {
     /// Returns `None` if the days are the same or unknown.
     pub(super) fn find(sides: &Sides<'_>) -> Option<Self> {
-        let days = |side: &Side<'_>| side.summaries().filter_map(answer_days).reduce(AnswerDays::join);
+        let days = |side: &Side<'_>| {
+            side.summaries()
+                .filter_map(|summary| summary.answer_days)
+                .reduce(AnswerDays::join)
+        };
         let method = days(&sides.method)?;
         let baseline = days(&sides.baseline)?;
         (method != baseline).then_some(Self { method, baseline })
@@ -90,22 +92,4 @@ fn unshared(ours: &FingerprintCounts, theirs: &FingerprintCounts) -> f64 {
     let answers: u64 = only_ours.map(|(_, answers)| answers).sum();
     let total: u64 = ours.values().sum();
     answers as f64 / total as f64
-}
-
-/// An older release did not record the days. Its run's start and end stand for them, if the run has made all its calls.
-fn answer_days(summary: &SummaryDocument) -> Option<AnswerDays> {
-    if summary.answer_days.is_some() {
-        return summary.answer_days;
-    }
-
-    let run = summary.provenance.as_ref()?;
-    let has_older_answers =
-        summary.copies.is_some() || run.source.is_some() || summary.token_usage.reused.calls > 0;
-    if run.origin() != ProgramOrigin::Model || has_older_answers {
-        return None;
-    }
-    Some(AnswerDays {
-        first: summary.started().parse().ok()?,
-        last: summary.timestamp.parse().ok()?,
-    })
 }

@@ -106,7 +106,7 @@ fn one_uncached_price_applies_to_both_sides() {
     let mut baseline = run(&["Pfff"], 100);
     let mut method = run(&["P"], 100);
     for (run, started, usd) in [(&mut baseline, "2026-02", 2), (&mut method, "2026-01", 7)] {
-        summary_of(run).started = Some(started.to_owned());
+        started.clone_into(&mut summary_of(run).started);
         summary_of(run).cost.get_or_insert_default().prices = price("m", usd);
     }
 

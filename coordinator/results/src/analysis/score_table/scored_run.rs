@@ -95,7 +95,7 @@ impl ScoredRun {
         let mut scored = Self {
             title,
             benchmark_id,
-            started: summary.started().to_owned(),
+            started: summary.started.clone(),
             method_version: external.map(|provenance| provenance.method_version.unwrap_or(1)),
             solved,
             measurement: Measurement::from_run(run),

@@ -38,7 +38,7 @@ pub(super) fn export(run: &ExportedRun) -> Result<ExportOutput, ExportError> {
     // `inspect view` lists a JSON file only if its name begins with a timestamp.
     let time: String = run
         .summary
-        .started()
+        .started
         .replace(':', "-")
         .chars()
         .take(TIME_CHARS)
@@ -81,7 +81,7 @@ fn header(run: &ExportedRun) -> Value {
         "status": "success",
         "eval": {
             "run_id": head.run_id,
-            "created": run.summary.started(),
+            "created": run.summary.started,
             "task": run.task(),
             "dataset": {
                 "name": name, "location": path, "samples": ids.len(), "sample_ids": ids,
@@ -101,7 +101,7 @@ fn header(run: &ExportedRun) -> Value {
             }],
         },
         "stats": {
-            "started_at": run.summary.started(),
+            "started_at": run.summary.started,
             "completed_at": head.timestamp,
             "model_usage": model_usage,
         },
@@ -116,11 +116,7 @@ fn header(run: &ExportedRun) -> Value {
 
     // Omit the score, as Inspect does in its own logs of unfinished runs.
     if let Some(message) = run.unfinished() {
-        let state = match &head.state {
-            Some(state) => state.as_str(),
-            None => state_in_older_status(&head.status),
-        };
-        let status = if state == "cancelled" {
+        let status = if head.state == "cancelled" {
             "cancelled"
         } else {
             "error"
@@ -131,11 +127,6 @@ fn header(run: &ExportedRun) -> Value {
     }
 
     header
-}
-
-/// Returns a run's state, which older releases wrote only as the first word of `status`.
-fn state_in_older_status(status: &str) -> &str {
-    status.split(' ').next().unwrap_or_default()
 }
 
 fn error(message: &str) -> Value {
@@ -163,7 +154,7 @@ fn messages(call: &ExportedCall) -> Vec<Value> {
 /// Returns the events for the tab Transcript: one for each call, and one for the score. A run records how long a call
 /// took but not when it began, so every event has the run's start as its timestamp.
 fn events(run: &ExportedRun, calls: &[ExportedCall], score: &Value) -> Vec<Value> {
-    let timestamp = run.summary.started();
+    let timestamp = &run.summary.started;
     let mut elapsed_s = 0.0;
     let mut events = Vec::new();
 

@@ -40,7 +40,7 @@ pub(super) fn export(run: &ExportedRun) -> ExportOutput {
 /// # Errors
 /// Fails if the input is not a valid summary.json or was written by a newer release.
 pub fn rows_of_summary(bytes: &[u8]) -> Result<Vec<Value>, SummaryError> {
-    let SummaryFile { summary, results } = SummaryFile::<ProblemResult>::parse(bytes)?;
+    let SummaryFile { summary, results } = SummaryFile::parse(bytes)?;
     let known = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
     let language = summary.provenance.and_then(|run| known(&run.language));
 

@@ -312,6 +312,7 @@ fn win_with(method: &Value, baseline: &Value) -> String {
         summary.answer_days = given.answer_days;
         summary.answers_cut_off = given.answers_cut_off;
         summary.timestamp = given.timestamp;
+        summary.upgrade();
         run
     };
 

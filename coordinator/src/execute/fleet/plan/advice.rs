@@ -78,7 +78,7 @@ impl RunPreparer<'_> {
             .figures()
             .figures
             .failures
-            .failed_import_count()
+            .failed_imports
             > 1)
     }
 
