@@ -53,7 +53,7 @@ pub struct RunRecipe {
     pub has_quarantine: bool,
     /// Whether the tests of any function task ran in the program's process. The benchmark decides this, not a flag.
     pub has_joined: bool,
-    /// `None` if an older release made the run.
+    /// `None` if the summary does not record them.
     #[serde(skip)]
     pub fingerprints: Option<RunFingerprints>,
 }

@@ -26,7 +26,7 @@ pub(super) struct RequestSummary {
     pub(super) calls_left_out: u64,
     /// The run's sampling parameters that some call left out or lowered, or that the vendor ignored.
     pub(super) changed: BTreeSet<String>,
-    /// Whether the parameters of some call are unknown, as those of an older worker's calls are.
+    /// Whether the parameters of some call are unknown. The earliest stored calls have none.
     pub(super) has_unknown: bool,
 }
 

@@ -106,7 +106,7 @@ fn from_unmarked_reasoning(run: &RunSummary) -> Option<SessionWarning> {
     (unmarked > 0 && is_reasoning_model).then_some(SessionWarning::UnmarkedReasoning { samples: unmarked })
 }
 
-/// Counts the samples whose worker lacked the run's version of the extraction.
+/// Counts the stored samples with the note that their worker lacked the run's version of the extraction.
 fn from_older_extraction(run: &RunSummary) -> Option<SessionWarning> {
     let samples = run
         .problems

@@ -131,7 +131,7 @@ struct RerunCase<'a> {
     entry_point: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     harness: Option<String>,
-    /// Omitted when false, because older workers reject this key but can still run a test in the program's process.
+    /// Omitted when false, which is its default.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     separate: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]

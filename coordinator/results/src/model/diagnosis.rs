@@ -14,7 +14,7 @@ use super::summary::SampleOutcome;
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct MethodDiagnosis {
-    /// `None` if the run has no score or was given its programs, and in files of older releases.
+    /// `None` if the run has no score or was given its programs, or if the file does not record beliefs.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) final_programs: Option<FinalPrograms>,
     /// Divides [`FinalPrograms::untested_wrong`] by the reason.
@@ -70,7 +70,7 @@ pub(crate) struct RepairCounts {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SampleDiagnosis {
-    /// The belief about the final program. `None` if no session has ended, and in files of older releases.
+    /// The belief about the final program. `None` if no session has ended, or if the file does not record beliefs.
     #[serde(skip_serializing_if = "is_default")]
     pub belief: Option<Belief>,
     /// Why that program is untested, if the reason is known.

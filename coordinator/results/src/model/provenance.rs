@@ -35,7 +35,7 @@ pub(crate) struct Provenance {
     pub(crate) source: Option<RunSource>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) further_sources: Vec<RunSource>,
-    /// `None` if an older release wrote the summary.
+    /// `None` in the summaries of releases up to 0.4, which did not record them.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) fingerprints: Option<RunFingerprints>,
     pub(crate) data_set: Option<DataSet>,
@@ -277,7 +277,7 @@ impl Provenance {
 
         let is_changed = |name: &String| match &self.sampling_changed {
             Some(changed) => changed.contains(name),
-            None => self.older_remarks_mention_change(name),
+            None => self.remarks_mention_change(name),
         };
 
         let mut sampling = json!(self.sampling).as_object().cloned().unwrap_or_default();
@@ -285,8 +285,9 @@ impl Provenance {
         sampling
     }
 
-    /// Whether a parameter was left out or lowered, which older releases and their workers say only in a remark.
-    fn older_remarks_mention_change(&self, name: &str) -> bool {
+    /// Whether a parameter was left out or lowered. Calls that were stored without their parameters say so only in a
+    /// remark, also in a summary that this release writes for them.
+    fn remarks_mention_change(&self, name: &str) -> bool {
         let beginnings = [format!("`{name}` is left out"), format!("`{name}` is lowered")];
         let mut remarks = self.remarks.iter();
         remarks.any(|remark| beginnings.iter().any(|words| remark.starts_with(words)))

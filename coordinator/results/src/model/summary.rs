@@ -180,7 +180,7 @@ pub struct SummaryDocument {
     /// The number of samples that have a test with `uncopied`. Present only if there are any.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) samples_uncopied: usize,
-    /// Empty in files of older releases.
+    /// Empty if the file does not record the causes.
     pub(crate) failures: FailureSummary,
     #[serde(flatten)]
     pub(crate) diagnosis: MethodDiagnosis,
@@ -189,7 +189,8 @@ pub struct SummaryDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cut_off_loss: Option<CutOffLoss>,
     pub(crate) pass_at_k: Vec<PassAt>,
-    /// Empty without several samples and public verdicts. `None` in files of older releases.
+    /// Empty without several samples and public verdicts. `None` if the file records no public verdicts, and the
+    /// evaluations have not supplied them.
     pub(crate) retry: Option<Vec<RetryPoint>>,
     #[serde(deserialize_with = "empty_if_null")]
     pub started: String,
@@ -350,7 +351,7 @@ pub(crate) struct RunCost {
     /// Present only if a restored backup or a failover of the database may have lost calls.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) may_be_incomplete: bool,
-    /// The prices of the run's models. Empty in files of older releases.
+    /// The prices of the run's models. Empty if the file records only the amounts.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) prices: PriceTable,
 }
@@ -452,7 +453,7 @@ pub(crate) struct ProblemResult {
     /// Whether the program has its verdict, but its examples have none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) examples_unjudged: bool,
-    /// `None` in files of older releases.
+    /// `None` if the file does not record it. The sample's row may still get one from the ledger.
     pub(crate) sample_cost: Option<SampleCost>,
     /// Present only if another run made some of the sample's calls.
     #[serde(skip_serializing_if = "is_default")]

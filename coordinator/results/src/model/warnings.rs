@@ -25,7 +25,7 @@ pub enum SessionWarning {
     NoPublicTests { samples: usize },
     /// Sessions ended after their first program, because the tester wrote no usable tests.
     NoUsableTests { samples: usize },
-    /// Workers of an older release have extracted programs by their own rules.
+    /// Stored samples have the note that a worker of an older release extracted their programs by its own rules.
     OlderExtraction { samples: usize },
     /// Samples have an answer that is longer than its token limit allowed. The longest has `longest_tokens`.
     ExceededLimit { samples: usize, longest_tokens: u64 },
