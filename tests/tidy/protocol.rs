@@ -7,7 +7,10 @@ use roundhouse_proto::{Digest, ExtractionVersion};
 use roundhouse_tests::{entries, workspace};
 
 /// Each protocol number with the [`digest_of_contract`] that it stands for. Add lines, and never change one.
-const PROTOCOLS: [(u64, &str); 1] = [(6, "DIGEST")];
+const PROTOCOLS: [(u64, &str); 1] = [(
+    6,
+    "695f1d435da355e9824c31d38f837abf20f341cbaebe804d4393f07151648881",
+)];
 
 /// Returns the words of a schema file, without its comments.
 fn definitions_in(schema: &str) -> Vec<&str> {

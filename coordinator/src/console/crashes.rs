@@ -72,7 +72,9 @@ impl SampleCrash {
         match (self.cause, run.debugger) {
             (CrashCause::DebuggerQuit, _) => hint_retry(run),
             (CrashCause::MissingPart, _) => {
-                hint!("a run that began with release 0.7 has only the problem's `statement`; start a new run")
+                hint!(
+                    "a run that began with release 0.7 has only the problem's `statement`; start a new run"
+                );
             }
             (CrashCause::NoDebugger, Some(command)) => {
                 hint!("to use the debugger, run that sample alone in a terminal: `{command}`");

@@ -156,7 +156,7 @@ async fn unacknowledged_reply_survives_when_worker_is_killed() {
 
 #[tokio::test]
 async fn refused_worker_finishes_its_call_and_delivers_the_answer_later() {
-    let (gate_in, gate) = std::sync::mpsc::channel::<()>();
+    let (gate_in, gate) = std::sync::mpsc::sync_channel::<()>(1);
     let gate = std::sync::Mutex::new(gate);
     let server = ModelServer::start(move |_| {
         gate.lock().unwrap().recv().unwrap();
