@@ -71,7 +71,7 @@ impl RunRequest {
             ..SessionSettings::for_model("m")
         };
         let data_set = DataSet {
-            benchmark: None,
+            benchmark: Default::default(),
             name: "small".to_owned(),
             path: "small.jsonl".to_owned(),
             paths: Vec::new(),

@@ -49,7 +49,7 @@ impl Fixture {
     /// A completed run with zero problems.
     pub fn empty() -> Self {
         let data_set = DataSet {
-            benchmark: None,
+            benchmark: Default::default(),
             name: "CodeContests".to_owned(),
             path: "data/test.parquet".to_owned(),
             paths: Vec::new(),

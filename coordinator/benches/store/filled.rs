@@ -222,7 +222,7 @@ fn problem(position: u32) -> ProblemSpec {
 
 pub(crate) fn spec(problems: u32) -> RunSpec {
     let data_set = DataSet {
-        benchmark: None,
+        benchmark: Default::default(),
         name: "large".to_owned(),
         path: "large.jsonl".to_owned(),
         paths: Vec::new(),

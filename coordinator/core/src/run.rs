@@ -1,6 +1,5 @@
 //! The specification of a run: fixed before its first job, and never changed afterwards.
 
-mod benchmark;
 pub mod fingerprint;
 mod kept;
 pub mod method_version;
@@ -45,9 +44,9 @@ pub struct DataSet {
     pub format: String,
     /// The number of rows in the file, before any filtering.
     pub rows: u32,
-    /// The rules for reporting results. Older releases did not store them, so use [`Self::rules`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub benchmark: Option<BenchmarkRules>,
+    /// The rules for reporting results.
+    #[serde(default)]
+    pub benchmark: BenchmarkRules,
 }
 
 impl RunSpec {
@@ -90,7 +89,7 @@ impl RunSpec {
     /// Returns the problems that cannot be judged, keyed by position. These are the problems that the benchmark or a
     /// quarantine file lists, and interactive problems without an interactor.
     pub fn not_judgeable(&self) -> BTreeMap<u32, QuarantineReason> {
-        let rules = self.data_set.rules();
+        let rules = &self.data_set.benchmark;
         let faulty = self.problems.iter().filter_map(|problem| {
             let fault = rules.faulty.get(&problem.source_id)?;
             Some((problem.position, fault.kind))
@@ -121,6 +120,11 @@ impl RunSpec {
 }
 
 impl DataSet {
+    /// Returns the title of the console and the reports.
+    pub fn title(&self) -> &str {
+        self.benchmark.file_title.as_ref().unwrap_or(&self.name)
+    }
+
     /// Returns the 1-based position for the given `sample` of the problem in `row`.
     pub fn position_of(&self, row: u32, sample: u32) -> u32 {
         row.saturating_add(self.rows.saturating_mul(sample))

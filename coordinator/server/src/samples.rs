@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use roundhouse_core::Event;
 use roundhouse_core::record::StoredRecords;
+use roundhouse_core::run::RunSpec;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_storage::blobs::BlobStore;
@@ -107,7 +108,7 @@ impl SampleLoader {
         let blobs = self.blobs.clone();
         let reader = self.reader.lock().clone();
         let reading = tokio::task::spawn_blocking(move || {
-            let spec = serde_json::from_slice(&blobs.read(&spec_blob)?)?;
+            let spec = Arc::new(RunSpec::from_stored(&blobs.read(&spec_blob)?)?);
             let stored = reader.samples_of(run)?;
             anyhow::Ok(Event::SamplesLoaded { spec, stored })
         });

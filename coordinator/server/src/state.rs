@@ -127,7 +127,7 @@ impl<S: RecordStore> PersistentState<S> {
     /// Fails if the specification is missing or damaged.
     pub fn spec(&self, blob: &Digest) -> anyhow::Result<RunSpec> {
         let text = self.blobs.read(blob).context("read the settings of the run")?;
-        serde_json::from_slice(&text).context("read the settings of the run")
+        RunSpec::from_stored(&text).context("read the settings of the run")
     }
 
     /// Like [`Self::spec`], but skips the parts that grow with the number of samples.
@@ -138,7 +138,7 @@ impl<S: RecordStore> PersistentState<S> {
         fields.insert("problems", serde_json::from_str("[]")?);
 
         let settings = serde_json::to_vec(&fields)?;
-        serde_json::from_slice(&settings).context("read the settings of the run")
+        RunSpec::from_stored(&settings).context("read the settings of the run")
     }
 }
 

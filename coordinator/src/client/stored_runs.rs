@@ -50,7 +50,7 @@ impl CoordinatorConnection {
             .await
             .with_context(reading)?;
 
-        let mut spec: RunSpec = serde_json::from_slice(&text).with_context(reading)?;
+        let mut spec = RunSpec::from_stored(&text).with_context(reading)?;
         spec.session.reasoning_max_tokens = run.reasoning_max_tokens;
         Ok(spec)
     }

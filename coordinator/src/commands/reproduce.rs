@@ -10,7 +10,6 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 use clap::Args;
-use roundhouse_core::run::DataSet;
 use roundhouse_dataset::Benchmark;
 use roundhouse_dataset::bundled::{self, BUNDLED};
 use roundhouse_proto::diagnostic::Diagnostic;
@@ -244,7 +243,7 @@ fn add_source_flags(
 
 /// Returns the benchmark that the run recorded, as `NAME` or `NAME:VARIANT`.
 fn recorded_benchmark(recipe: &RunRecipe) -> Option<String> {
-    let rules = recipe.data_set.as_ref()?.benchmark.as_ref()?;
+    let rules = &recipe.data_set.as_ref()?.benchmark;
     let name = rules.name.as_ref()?;
     match &rules.rules_of_variant {
         Some(variant) => Some(format!("{name}:{variant}")),
@@ -275,7 +274,7 @@ fn find_benchmark(args: &ReproduceArgs, recipe: &RunRecipe) -> anyhow::Result<Op
 /// Checks that the run used the default templates, so that the command needs no `--prompts`.
 fn check_usual_prompts(recipe: &RunRecipe, choice: Option<&BenchmarkChoice>) -> anyhow::Result<()> {
     // A published wording is not at hand without a download, but the run's departures say what has replaced it.
-    if let Some(rules) = recipe.data_set.as_ref().map(DataSet::rules)
+    if let Some(rules) = recipe.data_set.as_ref().map(|data_set| &data_set.benchmark)
         && rules.wording.is_some()
     {
         let mut departures = rules.departures.iter().flatten();
@@ -363,7 +362,7 @@ fn problems(
 
     if let Some(benchmark) = choice
         && args.problems.is_empty()
-        && data_set.rules().has_own_files
+        && data_set.benchmark.has_own_files
     {
         // Do not download the data just to print a command.
         if args.run || !benchmark.needs_download(&[]) {

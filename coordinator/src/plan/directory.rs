@@ -101,7 +101,7 @@ impl<'a> UsualDirectory<'a> {
 
     /// Refuses to pay for a run only because of `--allow-loopback`, which is easy to forget since no file can set it.
     fn check_loopback(&self, mut spec: RunSpec, stored: &StoredRuns) -> anyhow::Result<()> {
-        let rules = spec.data_set.benchmark.get_or_insert_default();
+        let rules = &mut spec.data_set.benchmark;
         let local = rules.environment.get_or_insert_default();
         local.loopback = !local.loopback;
         let how = if local.loopback { "with" } else { "without" };
@@ -160,7 +160,7 @@ pub fn ends_with_id(name: &str) -> bool {
 /// Returns `MODEL_DATASET_METHOD`, with which the name of a run's directory begins.
 fn subject(options: &RunOptions, spec: &RunSpec) -> String {
     let file = options.problems.first().and_then(|path| path.file_stem());
-    let data_set = match (&spec.data_set.rules().name, file) {
+    let data_set = match (&spec.data_set.benchmark.name, file) {
         (Some(benchmark), _) => benchmark.clone(),
         (None, Some(file)) => file.display().to_string(),
         (None, None) => spec.data_set.name.clone(),

@@ -154,7 +154,7 @@ impl EarlierRun {
 impl KnownRun {
     /// Describes a run.
     pub fn new(name: &str, spec: &RunSpec) -> Self {
-        let benchmark = spec.data_set.rules().name.clone();
+        let benchmark = spec.data_set.benchmark.name.clone();
         let fingerprints = RunFingerprints::compute(spec);
 
         Self {

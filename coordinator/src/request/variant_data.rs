@@ -15,7 +15,7 @@ pub struct VariantData {
 impl VariantData {
     /// Returns `None` unless the run has read one path of the user's under a variant's name.
     pub fn from_data_set(data_set: &DataSet) -> Option<Self> {
-        let rules = data_set.rules();
+        let rules = &data_set.benchmark;
         if rules.has_own_files || !data_set.paths.is_empty() {
             return None;
         }

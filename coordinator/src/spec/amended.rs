@@ -85,7 +85,7 @@ fn evaluation_with(stored: &RunSpec, options: &RunOptions) -> anyhow::Result<Eva
 
 /// Whether a score leaves out tests that run before its own.
 fn needs_all_tests(spec: &RunSpec) -> bool {
-    spec.scores().values().any(|counted| {
+    spec.data_set.benchmark.scores.values().any(|counted| {
         let mut present = spec.problems.iter().flat_map(|problem| &problem.tiers);
         present.any(|(tier, _)| !counted.contains(tier) && Some(tier) < counted.iter().max())
     })
@@ -112,8 +112,7 @@ fn update_departures(spec: &mut RunSpec, stored: &RunSpec) {
     let new_settings = Measurement::from_settings(spec, ProgramOrigin::Given);
     let old_settings = Measurement::from_settings(stored, ProgramOrigin::Given);
     let has_stdio = spec.problems.iter().any(|problem| problem.task.is_stdio());
-    let rules = spec.data_set.benchmark.as_mut();
-    let Some(departures) = rules.and_then(|rules| rules.departures.as_mut()) else {
+    let Some(departures) = &mut spec.data_set.benchmark.departures else {
         return;
     };
 
@@ -137,8 +136,7 @@ fn update_departures(spec: &mut RunSpec, stored: &RunSpec) {
 }
 
 fn update_package_notes(spec: &mut RunSpec) {
-    let rules = spec.data_set.benchmark.as_mut();
-    let Some(notes) = rules.and_then(|rules| rules.packages.as_mut()) else {
+    let Some(notes) = &mut spec.data_set.benchmark.packages else {
         return;
     };
 

@@ -10,7 +10,7 @@ use crate::note_language;
 /// and any departures from the benchmark's protocol.
 pub fn announce(data_set: &DataSet, messages: &mut MessageList) {
     let texts = note_language::texts();
-    let rules = data_set.rules();
+    let rules = &data_set.benchmark;
     if let Some(window) = &rules.window {
         messages.note(uncapitalised(&texts.window(window)));
         messages.set_kind(MessageKind::Routine);
@@ -21,7 +21,7 @@ pub fn announce(data_set: &DataSet, messages: &mut MessageList) {
         .as_ref()
         .filter(|part| part.seed.is_some())
         .map(|part| texts.part(part));
-    for text in texts.about_problems(&rules) {
+    for text in texts.about_problems(rules) {
         messages.note(uncapitalised(&text));
         if random_subset.as_ref() == Some(&text) {
             messages.set_kind(MessageKind::Routine);
@@ -37,7 +37,7 @@ pub fn announce_departures(data_set: &DataSet, messages: &mut MessageList) {
 }
 
 fn add_departures(data_set: &DataSet, visibility: DepartureVisibility, messages: &mut MessageList) {
-    if let Some(departures) = &data_set.rules().departures {
+    if let Some(departures) = &data_set.benchmark.departures {
         let (heading, lines) = note_language::texts().departures(departures);
         messages.departures(DepartureNote {
             heading: uncapitalised(heading),

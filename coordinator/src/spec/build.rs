@@ -318,9 +318,7 @@ impl<'a> RunDraft<'a> {
             spec = stage::derive(options, KeptSettings::new(&spec), started);
             spec.workers = self.workers;
             spec.eval_workers = self.eval_workers;
-            if let Some(rules) = &mut spec.data_set.benchmark {
-                rules.environment = self.environment.take();
-            }
+            spec.data_set.benchmark.environment = self.environment.take();
         } else {
             for sample in 0..self.samples() {
                 self.add_sample(&mut spec, sample).context(STORE)?;
@@ -482,7 +480,7 @@ impl<'a> RunDraft<'a> {
             .source
             .protocol
             .map(|protocol| protocol::departures(self, protocol, &spec));
-        spec.data_set.benchmark.get_or_insert_default().departures = departures;
+        spec.data_set.benchmark.departures = departures;
         spec
     }
 
@@ -566,7 +564,7 @@ impl<'a> RunDraft<'a> {
             sha256: info.sha256,
             format: format!("{} {}", info.layout.format, info.container),
             rows: info.rows,
-            benchmark: Some(benchmark),
+            benchmark,
         }
     }
 

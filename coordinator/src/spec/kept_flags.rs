@@ -83,7 +83,7 @@ pub(super) fn keep(
 /// Warns if `run` has followed a benchmark's protocol, for a command that names no benchmark.
 fn warn_of_lost_protocol(run: &RecordedRules, messages: &mut MessageList) {
     if run.departures.is_some()
-        && let Some(name) = &run.data_set.rules().name
+        && let Some(name) = &run.data_set.benchmark.name
     {
         messages.warning(format!(
             "the run followed the protocol of {}, whose limits and comparator do not apply without `--benchmark`, so \
@@ -101,7 +101,7 @@ fn layout_in<'b>(benchmark: &'b Benchmark, run: &RecordedRules) -> Option<&'b Ro
     let mut layouts = benchmark.layouts().iter().map(Arc::as_ref);
     let has_format = |layout: &RowLayout| data_set.format.starts_with(&format!("{} ", layout.format));
 
-    match data_set.rules().name.as_deref().map(split) {
+    match data_set.benchmark.name.as_deref().map(split) {
         Some((name, _)) if is_built_in(name) && name != benchmark.name => None,
         Some((name, _)) if !is_built_in(name) => {
             layouts.find(|layout| has_format(layout) || layout.title == data_set.name)
@@ -111,7 +111,7 @@ fn layout_in<'b>(benchmark: &'b Benchmark, run: &RecordedRules) -> Option<&'b Ro
 }
 
 fn built_in_layout(run: &RecordedRules) -> Option<&'static RowLayout> {
-    if let Some(name) = &run.data_set.rules().name {
+    if let Some(name) = &run.data_set.benchmark.name {
         return layout_in(Benchmark::named(split(name).0)?, run);
     }
 
@@ -140,7 +140,7 @@ impl KeptFlags<'_> {
     fn add_comparator(&mut self) {
         let name = &self.run.comparator;
         // Every package has a validator, unless the flag has replaced it.
-        let replaced_validators = self.run.data_set.rules().packages.is_some() && !self.run.has_checkers;
+        let replaced_validators = self.run.data_set.benchmark.packages.is_some() && !self.run.has_checkers;
         let was_given =
             replaced_validators || self.departs("comparator", |usual| usual.comparator.to_string() != *name);
         if !was_given || name.is_empty() || self.options.has_flag("comparator") {
@@ -184,7 +184,7 @@ impl KeptFlags<'_> {
     /// Keeps the new run from adding anything to programs that the run judged without it.
     fn add_assembly(&mut self) {
         let run = self.run;
-        let usually_patches = run.data_set.rules().packages.is_none() || BenchmarkProtocol::default().patch;
+        let usually_patches = run.data_set.benchmark.packages.is_none() || BenchmarkProtocol::default().patch;
         if !run.patch
             && run.language.is_python()
             && self.departs("patch", |_| usually_patches)
@@ -226,7 +226,7 @@ impl KeptFlags<'_> {
     }
 
     fn note_files(&mut self) {
-        let rules = self.run.data_set.rules();
+        let rules = &self.run.data_set.benchmark;
         let judging = &self.options.judging;
 
         let brings_checkers = rules.has_checkers || rules.packages.is_some();

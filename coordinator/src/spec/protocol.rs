@@ -133,7 +133,7 @@ pub(super) fn departures(
 
     let mut usual = prescribed(draft, protocol, spec);
     if draft.survey.has_stdio() {
-        if draft.options.judging.comparator.is_some() && spec.data_set.rules().has_checkers {
+        if draft.options.judging.comparator.is_some() && spec.data_set.benchmark.has_checkers {
             list.add("comparator", &spec.evaluation.comparator, &"checker");
             usual.evaluation.comparator = spec.evaluation.comparator;
         }
@@ -472,8 +472,11 @@ mod tests {
             });
             let stored: roundhouse_core::run::DataSet = serde_json::from_value(stored).unwrap();
             // Do not compare the scores, because an older run's scores also depend on its tests.
-            let [older, newer] = [stored.rules().into_owned(), layout.rules(Tier::VARIANTS)]
-                .map(|rules| (rules.id_prefix, rules.has_checkers, rules.counts_harness_idioms));
+            let [older, newer] = [
+                stored.rules_of_format().unwrap_or_default(),
+                layout.rules(Tier::VARIANTS),
+            ]
+            .map(|rules| (rules.id_prefix, rules.has_checkers, rules.counts_harness_idioms));
             assert_eq!(older, newer, "{format}");
         }
     }

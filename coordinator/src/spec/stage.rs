@@ -56,9 +56,8 @@ pub fn derive(options: &StageOptions, settings: KeptSettings, started: WallTimes
     }
 
     spec.categories.retain(|row, _| rows.contains(row));
-    if let Some(rules) = &mut spec.data_set.benchmark {
-        rules.faulty.retain(|id, _| options.problems.contains(id));
-    }
+    let faulty = &mut spec.data_set.benchmark.faulty;
+    faulty.retain(|id, _| options.problems.contains(id));
     spec
 }
 

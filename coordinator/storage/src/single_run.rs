@@ -40,7 +40,7 @@ pub fn submitted(data_dir: &Path) -> anyhow::Result<(RunSpec, Digest)> {
         "the settings of the run are damaged"
     );
 
-    let spec = serde_json::from_slice(&text).context("read the settings of the run")?;
+    let spec = RunSpec::from_stored(&text).context("read the settings of the run")?;
     Ok((spec, spec_blob))
 }
 

@@ -92,7 +92,7 @@ pub(crate) fn spec(problems: u32, change: impl FnOnce(&mut RunSpec)) -> Arc<RunS
         ..SessionSettings::for_model("m")
     };
     let data_set = DataSet {
-        benchmark: None,
+        benchmark: Default::default(),
         name: "small".to_owned(),
         path: "small.jsonl".to_owned(),
         paths: Vec::new(),

@@ -50,7 +50,7 @@ fn rank(difficulty: &str) -> (usize, u64) {
 
 /// Scores a run of contest packages by split and difficulty. As in its Pass@1, a sample without a verdict has failed.
 pub(super) fn category_scores(run: &RunSummary) -> Vec<CategoryScore> {
-    if run.spec.data_set.rules().packages.is_none() {
+    if run.spec.data_set.benchmark.packages.is_none() {
         return Vec::new();
     }
 

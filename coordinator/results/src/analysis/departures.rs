@@ -11,7 +11,7 @@ use super::requests::RequestSummary;
 
 /// Returns all deviations from the protocol, or `None` if the run has no protocol.
 pub(super) fn list(run: &RunSummary, requests: &RequestSummary) -> Option<Vec<ProtocolDeparture>> {
-    let mut departures = run.spec.data_set.benchmark.as_ref()?.departures.clone()?;
+    let mut departures = run.spec.data_set.benchmark.departures.clone()?;
     let session = &run.spec.session;
 
     let lacks_temperature = requests.changed.contains("temperature");

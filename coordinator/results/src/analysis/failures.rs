@@ -204,7 +204,7 @@ impl FailureTally {
 }
 
 fn has_checker_in_other_variant(run: &RunSpec, spec: &ProblemSpec) -> bool {
-    let rules = run.data_set.rules();
+    let rules = &run.data_set.benchmark;
     let variant = rules.variant_with_checkers.as_ref();
     variant.is_some_and(|variant| variant.problems.contains(&spec.source_id))
 }

@@ -76,7 +76,7 @@ impl HarnessIdioms {
     /// # Errors
     /// Fails if a program cannot be read for now.
     pub fn count(run: &RunSummary, blobs: &dyn BlobReader) -> Result<Option<Self>, ReportError> {
-        if !run.spec.data_set.rules().counts_harness_idioms || !run.spec.session.language.is_python() {
+        if !run.spec.data_set.benchmark.counts_harness_idioms || !run.spec.session.language.is_python() {
             return Ok(None);
         }
 

@@ -163,7 +163,7 @@ fn problem_flags(data_set: Option<&DataSet>, results: &[ProblemResult]) -> Vec<S
         return Vec::new();
     }
 
-    let rules = data_set.and_then(|data_set| data_set.benchmark.as_ref());
+    let rules = data_set.map(|data_set| &data_set.benchmark);
     let left_out = rules.map_or(0, |rules| {
         rules.left_out.len() + rules.package_notes().left_out.len()
     });
@@ -171,7 +171,7 @@ fn problem_flags(data_set: Option<&DataSet>, results: &[ProblemResult]) -> Vec<S
         return vec!["--skip-unsupported".to_owned()];
     }
 
-    let window = data_set.and_then(|data_set| data_set.benchmark.as_ref()?.window.as_ref());
+    let window = rules.and_then(|rules| rules.window.as_ref());
     if let Some(window) = window
         && window.problems == rows.len()
     {
@@ -348,7 +348,7 @@ fn is_replay(run: &Provenance) -> bool {
 
 /// Whether the problems get a protocol even without `--benchmark`, as packages and same-file tests do.
 fn has_fallback_protocol(run: &Provenance, results: &[ProblemResult]) -> bool {
-    let has_packages = |data_set: &DataSet| data_set.rules().packages.is_some();
+    let has_packages = |data_set: &DataSet| data_set.benchmark.packages.is_some();
     let has_same_file_tests = |result: &ProblemResult| result.entry_point.is_none() && result.is_joined();
 
     run.data_set.as_ref().is_some_and(has_packages) || results.iter().any(has_same_file_tests)
@@ -359,6 +359,6 @@ fn is_package_rule(rule: &str) -> bool {
 }
 
 fn has_checkers_of_data_set(run: &Provenance) -> bool {
-    let brings_them = |data_set: &DataSet| data_set.rules().has_checkers;
+    let brings_them = |data_set: &DataSet| data_set.benchmark.has_checkers;
     !run.checkers.is_empty() && run.data_set.as_ref().is_some_and(brings_them)
 }

@@ -56,7 +56,7 @@ pub enum FinalPrograms {
 impl RecordedRules {
     /// Returns the rules in a run's specification.
     pub fn from_spec(spec: &RunSpec) -> Option<Self> {
-        let departures = spec.data_set.rules().departures.clone();
+        let departures = spec.data_set.benchmark.departures.clone();
         Self::new(Provenance::from_spec(spec), departures)
     }
 

@@ -18,7 +18,7 @@ impl SeveralAnswers {
         run_dir: &str,
         lang: ReportLanguage,
     ) -> Option<Self> {
-        let rules = data_set.rules();
+        let rules = &data_set.benchmark;
         let variant = &rules.variant_with_checkers.as_ref()?.name;
         let samples = figures.failures.several_answers;
         if samples == 0 || figures.is_later_stage {

@@ -19,7 +19,7 @@ pub(super) struct SuitesCount {
 impl SuitesCount {
     pub(super) fn new(spec: &RunSpec) -> Self {
         Self {
-            scores: spec.scores(),
+            scores: spec.data_set.benchmark.scores.clone(),
             passed: BTreeMap::new(),
         }
     }

@@ -14,7 +14,7 @@ impl TestCaveats {
         }
 
         Self {
-            unused: run.spec.data_set.rules().unused_tests.clone(),
+            unused: run.spec.data_set.benchmark.unused_tests.clone(),
             only_public: only_public(run),
         }
     }
@@ -22,7 +22,7 @@ impl TestCaveats {
 
 fn only_public(run: &RunSummary) -> Option<OnlyPublicTests> {
     let spec = &run.spec;
-    let without_hidden = &spec.data_set.rules().without_hidden_tests;
+    let without_hidden = &spec.data_set.benchmark.without_hidden_tests;
     let mut found = OnlyPublicTests {
         samples: 0,
         of: spec

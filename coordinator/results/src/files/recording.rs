@@ -237,7 +237,7 @@ impl RecordingPlan {
             run_id: spec.run.to_string(),
             model: own_name(&session.model),
             model_for: own_names(&session.model_for),
-            wording: spec.data_set.rules().wording.clone(),
+            wording: spec.data_set.benchmark.wording.clone(),
             data_set: RecordedDataSet {
                 name: spec.data_set.name.clone(),
                 sha256: spec.data_set.sha256,

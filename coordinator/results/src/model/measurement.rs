@@ -52,9 +52,9 @@ impl Measurement {
         let shown_cases: Vec<_> = first_samples().map(|problem| problem.public_cases).collect();
         let time_limits: Vec<_> = first_samples().map(|problem| problem.time_limit_ms).collect();
         let cases: Vec<_> = first_samples().map(|problem| problem.tests).collect();
-        let has_packages = spec.data_set.rules().packages.is_some();
+        let has_packages = spec.data_set.benchmark.packages.is_some();
         let problem_count = spec.problem_count();
-        let rules = spec.data_set.rules();
+        let rules = &spec.data_set.benchmark;
         let draw = rules.part.as_ref().filter(|part| part.seed.is_some());
         let results = json!({
             "ids": digest(&ids),

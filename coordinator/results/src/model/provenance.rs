@@ -163,10 +163,8 @@ impl Provenance {
         let (version, commit) = roundhouse_proto::release::split(&spec.version);
 
         let mut data_set = spec.data_set.clone();
-        if let Some(benchmark) = &mut data_set.benchmark {
-            // The summary already lists these protocol departures, along with those detected in the model calls.
-            benchmark.departures = None;
-        }
+        // The summary already lists these protocol departures, along with those detected in the model calls.
+        data_set.benchmark.departures = None;
 
         let model_for = session
             .model_for
@@ -241,7 +239,7 @@ impl Provenance {
     /// Identifies the verdicts that the harness gives. An edit to a built-in harness keeps them, unless it raises the
     /// revision.
     pub(crate) fn harness_rules(&self) -> Option<String> {
-        let rules = self.data_set.as_ref()?.rules();
+        let rules = &self.data_set.as_ref()?.benchmark;
         // No built-in benchmark has a `/` in its name.
         let is_custom = rules.name.as_ref().is_some_and(|name| name.contains('/'));
 

@@ -61,7 +61,7 @@ impl RunSubject {
 /// Returns the name of a run's benchmark, such as `livecodebench:v6`. If the problems are not the benchmark's own
 /// files, the names of the files follow, as in `HumanEval (mine.jsonl)`.
 pub fn benchmark_name(data_set: &DataSet) -> String {
-    let rules = data_set.rules();
+    let rules = &data_set.benchmark;
     let name = rules.name.as_ref().unwrap_or(&data_set.name);
     if rules.has_own_files {
         return name.clone();
@@ -103,7 +103,7 @@ pub struct RunLabel {
 impl RunLabel {
     /// Labels a run.
     pub fn from_spec(spec: &RunSpec) -> Self {
-        let given_name = spec.data_set.rules().name.clone();
+        let given_name = spec.data_set.benchmark.name.clone();
         let external = spec.session.external.as_ref();
         Self {
             model: spec.session.model.clone(),

@@ -95,7 +95,9 @@ impl SummaryDocument {
 
     /// Returns the rules of the run's benchmark, or the defaults if its data set is unknown.
     pub(crate) fn rules(&self) -> Cow<'_, BenchmarkRules> {
-        self.data_set().map(DataSet::rules).unwrap_or_default()
+        self.data_set()
+            .map(|data_set| Cow::Borrowed(&data_set.benchmark))
+            .unwrap_or_default()
     }
 
     /// Whether the reports say why the method fails: it tests its programs, repairs them or has several roles.

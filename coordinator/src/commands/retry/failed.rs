@@ -148,16 +148,15 @@ fn retry_spec(parent: RunSpec, positions: &BTreeSet<u32>, started: WallTimestamp
             .retain(|problem| positions.contains(&problem.position));
     }
 
-    if let Some(benchmark) = &mut spec.data_set.benchmark {
-        let ids: BTreeSet<&String> = spec.problems.iter().map(|problem| &problem.source_id).collect();
-        benchmark.faulty.retain(|id, _| ids.contains(id));
-        benchmark.part = None;
+    let benchmark = &mut spec.data_set.benchmark;
+    let ids: BTreeSet<&String> = spec.problems.iter().map(|problem| &problem.source_id).collect();
+    benchmark.faulty.retain(|id, _| ids.contains(id));
+    benchmark.part = None;
 
-        if let Some(departures) = &mut benchmark.departures {
-            let retry = ProtocolDeparture::new(RETRY, &"only failed samples", &"all samples");
-            departures.retain(|departure| departure.setting != RETRY);
-            departures.insert(0, retry);
-        }
+    if let Some(departures) = &mut benchmark.departures {
+        let retry = ProtocolDeparture::new(RETRY, &"only failed samples", &"all samples");
+        departures.retain(|departure| departure.setting != RETRY);
+        departures.insert(0, retry);
     }
 
     spec

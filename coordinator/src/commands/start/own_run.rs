@@ -8,6 +8,7 @@ use anyhow::{anyhow, ensure};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command};
 use roundhouse_core::record::{JobOutcome, StoredRecords};
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::run::method_version::MethodVersion;
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::{Owner, OwnerKind};
@@ -116,7 +117,7 @@ impl OwnRun {
         for entry in entries.filter_map(|entry| server.registry.find(entry.run)) {
             let is_own = entry.name.is_empty() && owner().continues(entry.owner.as_ref());
             if is_own && entry.run.is_from_digest() && !server.registry.is_set_aside(entry.run) {
-                let spec = serde_json::from_slice(&blobs.read(&entry.spec)?)?;
+                let spec = RunSpec::from_stored(&blobs.read(&entry.spec)?)?;
                 // The server continues its runs by itself, so it does not matter which are complete.
                 let progress = RunProgress {
                     answers: answered.get(&entry.run).copied().unwrap_or(0),

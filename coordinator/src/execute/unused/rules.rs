@@ -156,7 +156,7 @@ pub(super) const RUN_RULES: &[RunRule] = &[
     Rule {
         flags: &["wording"],
         applies: |run| {
-            let is_sent = run.spec.data_set.rules().wording.is_some();
+            let is_sent = run.spec.data_set.benchmark.wording.is_some();
             !is_sent && !run.has_baseline && run.spec.session.completion.is_none()
         },
         reason: UNWORDED,

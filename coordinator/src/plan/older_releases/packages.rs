@@ -55,7 +55,7 @@ pub fn keep_earlier_questions(
     stored: &[StoredRun],
     read_blob: impl Fn(&KnownRun, Digest) -> Option<Vec<u8>>,
 ) {
-    if spec.data_set.rules().packages.is_none() {
+    if spec.data_set.benchmark.packages.is_none() {
         return;
     }
 

@@ -26,7 +26,7 @@ pub struct PackageQuestions {
 impl PackageQuestions {
     /// Returns `None` unless the run's problems are packages.
     pub fn from_spec(spec: &RunSpec) -> Option<Self> {
-        spec.data_set.rules().packages.as_ref()?;
+        spec.data_set.benchmark.packages.as_ref()?;
 
         let mut settings = spec.clone();
         settings.categories.clear();

@@ -80,7 +80,7 @@ impl RunFingerprints {
         self.asked.add("retry-of", parent);
         self.judged.add("evaluate-rounds", evaluate_rounds);
         self.judged.add("quarantine", quarantine);
-        self.judged.add("scores", spec.scores());
+        self.judged.add("scores", &data_set.benchmark.scores);
         self.incidental.add("sequential", !parallel);
         self.incidental.add("staged", staged);
         self.incidental.add("attempts-max", attempts_max);
@@ -237,7 +237,7 @@ impl RunFingerprints {
         let BenchmarkRules {
             environment,
             harness_revision,
-            // `add_settings` has the scores, also for a run that did not store them.
+            // `add_settings` has the scores.
             scores: _,
             // These describe the problems, their prompts and their harnesses, whose content is compared instead.
             name: _,
@@ -260,7 +260,7 @@ impl RunFingerprints {
             faulty: _,
             variant_with_checkers: _,
             packages: _,
-        } = &*data_set.rules();
+        } = &data_set.benchmark;
         let LocalEnvironment {
             loopback,
             id,

@@ -56,6 +56,15 @@ impl SummaryDocument {
             }
         }
 
+        if let Some(data_set) = self
+            .provenance
+            .as_mut()
+            .and_then(|provenance| provenance.data_set.as_mut())
+            && let Some(rules) = data_set.rules_of_format()
+        {
+            data_set.benchmark = rules;
+        }
+
         if self.copies.is_none() {
             self.copies = infer_copies(self);
         }

@@ -198,7 +198,7 @@ pub(super) fn check(spec: &RunSpec, run: RunId) -> Result<(), WireError> {
         plain_text("data_set.paths", path, REASON_MAX_BYTES)?;
     }
     plain_text("data_set.format", &spec.data_set.format, NAME_MAX_BYTES)?;
-    check_benchmark(&spec.data_set.rules())?;
+    check_benchmark(&spec.data_set.benchmark)?;
 
     let positions = check_problems(&spec.problems)?;
     check_categories(spec)?;

@@ -152,8 +152,8 @@ fn adopt_problem(
 
 /// Keeps the departures from the protocol that concern judging, and takes the others from the source.
 fn adopt_departures(spec: &mut RunSpec, source: &RunSpec) -> anyhow::Result<()> {
-    let rules = spec.data_set.benchmark.get_or_insert_default();
-    let earlier = source.data_set.rules();
+    let rules = &mut spec.data_set.benchmark;
+    let earlier = &source.data_set.benchmark;
     let Some(departures) = &mut rules.departures else {
         return Ok(());
     };

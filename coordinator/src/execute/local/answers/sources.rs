@@ -57,11 +57,14 @@ impl SourceDir {
             return Ok(None);
         };
 
+        let mut spec = Arc::clone(run.spec());
+        observations::upgrade(&mut spec, &data_dir);
+
         let dir = dir.canonicalize()?;
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
         let source = Self {
             known: KnownRun::new(&name, run.spec()),
-            spec: Arc::clone(run.spec()),
+            spec,
             data_dir,
             blobs: state.blobs,
         };
@@ -111,7 +114,7 @@ impl RunSources {
         }
 
         // Otherwise a later run would take these samples for those of today's server.
-        let facts = observations::stored(&first.data_dir, &first.spec);
+        let facts = &first.spec.observed;
         if is_complete {
             spec.observed.server = facts.server;
             spec.observed.checkpoint = facts.checkpoint;

@@ -94,7 +94,7 @@ pub(crate) fn check_needs(
     // The harness checks the versions of the environment's packages.
     let has_environment = spec
         .data_set
-        .rules()
+        .benchmark
         .environment
         .as_ref()
         .is_some_and(|local| local.id.is_some());

@@ -74,7 +74,7 @@ fn deciding_python(run: LocalRun<'_>, spec: &RunSpec) -> anyhow::Result<Option<P
     }
 
     let named = run.machine().host.python.as_deref();
-    let local = spec.data_set.rules().environment.clone().unwrap_or_default();
+    let local = spec.data_set.benchmark.environment.clone().unwrap_or_default();
     let path = environment::python(named, local.id.as_deref());
 
     match interpreter::find(path.as_deref()) {

@@ -100,7 +100,7 @@ impl HostedRun {
     /// Returns the reasons to doubt one result.
     fn warnings(&self, problem: &ProblemSpec, events: &[SessionEvent]) -> Vec<String> {
         let mut warnings = Vec::new();
-        if let Some(fault) = self.spec.data_set.rules().faulty.get(&problem.source_id) {
+        if let Some(fault) = self.spec.data_set.benchmark.faulty.get(&problem.source_id) {
             warnings.push(EN.known_fault(fault));
         }
         for event in events {
@@ -191,7 +191,12 @@ impl ServedBenchmark for HostedRun {
         let generation = generation_in(&answered.events)?.clone();
         let report = judged.map(|(_, report)| report);
 
-        let mut reply = verdict_keys(spec, &self.spec.data_set.rules().scores, judged, answered.finish);
+        let mut reply = verdict_keys(
+            spec,
+            &self.spec.data_set.benchmark.scores,
+            judged,
+            answered.finish,
+        );
         reply["benchmark"] = json!(self.spec.data_set.name);
         reply["joined"] = json!(self.forgeable.contains(&spec.position));
         reply["program"] = json!(code_in(&answered.events));

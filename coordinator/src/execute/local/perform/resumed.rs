@@ -65,10 +65,11 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
     run_dir.remove_leftovers()?;
 
     let has_new_rules = changed_spec.is_some();
-    let spec = match changed_spec {
+    let mut spec = match changed_spec {
         Some(spec) => Arc::new(spec),
         None => stored_spec(&state)?,
     };
+    observations::upgrade(&mut spec, &data_dir);
 
     // The reports keep the run's language.
     note_language::set(run.request.options.lang.unwrap_or(spec.lang));
@@ -77,7 +78,7 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
     let mut resumed = ResumedRun {
         run,
         path,
-        observed: observations::stored(&data_dir, &spec),
+        observed: spec.observed.clone(),
         data_dir,
         state,
         spec: Arc::clone(&spec),
@@ -364,7 +365,7 @@ impl ResumedRun<'_> {
     /// Checks that this machine judges as the run began to. Returns the Python to name to the workers, if any.
     async fn check_host(&self, servers: &ModelServers) -> anyhow::Result<Option<PathBuf>> {
         let spec = &self.spec;
-        let local = spec.data_set.rules().environment.clone().unwrap_or_default();
+        let local = spec.data_set.benchmark.environment.clone().unwrap_or_default();
         if local.loopback != self.run.machine().host.allow_loopback {
             let (how, remedy) = if local.loopback {
                 ("with", "add")
@@ -455,7 +456,7 @@ impl ResumedRun<'_> {
 
     /// Records that further answers come from today's server, if that is another one.
     fn record_server(&mut self, current: &ObservedFacts) -> anyhow::Result<()> {
-        let mut facts = observations::stored(&self.data_dir, &self.spec);
+        let mut facts = self.spec.observed.clone();
         if facts.server.is_none() || facts.server == current.server {
             return Ok(());
         }

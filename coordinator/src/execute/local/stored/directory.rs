@@ -16,7 +16,6 @@ use roundhouse_server::driver::CoreClock;
 use roundhouse_storage::blobs::BLOBS_DIR;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_storage::disk::if_found;
-use roundhouse_storage::single_run;
 
 use super::observations;
 use crate::execute::experiment::bill::RunBill;
@@ -63,9 +62,8 @@ pub(crate) fn read_runs(dir: &Path) -> anyhow::Result<StoredRuns> {
         }
 
         let data_dir = dir.join(&name).join(STATE_DIR);
-        match single_run::submitted(&data_dir) {
-            Ok((mut spec, _)) => {
-                spec.observed = observations::stored(&data_dir, &spec);
+        match observations::submitted_spec(&data_dir) {
+            Ok(spec) => {
                 let mut run = KnownRun::new(&name, &spec);
                 run.is_amended = data_dir.join(AMENDED_FILE).exists();
                 stored.runs.push(StoredRun { run, progress: None });

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use roundhouse_core::record::{JobOutcome, StoreWrite};
@@ -24,33 +25,36 @@ const OLD_PYTHON_FILE: &str = "python-path";
 /// The file in which older releases stored the digest of the command of `--serve`.
 const OLD_COMMAND_FILE: &str = "serve-digest";
 
-/// Returns what the run in `data_dir` has observed. Older releases kept a few of the facts in files of their own.
-pub(crate) fn stored(data_dir: &Path, spec: &RunSpec) -> ObservedFacts {
-    let mut facts = spec.observed.clone();
-    if facts != ObservedFacts::default() {
-        return facts;
+/// Reads the specification of the run in `data_dir`, in today's form.
+pub(crate) fn submitted_spec(data_dir: &Path) -> anyhow::Result<RunSpec> {
+    let mut spec = Arc::new(single_run::submitted(data_dir)?.0);
+    upgrade(&mut spec, data_dir);
+    Ok(Arc::unwrap_or_clone(spec))
+}
+
+/// Returns the specification of the run in `run_dir`, if that can be read.
+pub(crate) fn read_spec(run_dir: &Path) -> Option<RunSpec> {
+    submitted_spec(&state_dir_of(run_dir).ok()?).ok()
+}
+
+/// Adds the facts that older releases kept in files of their own to a specification that was just loaded.
+pub(crate) fn upgrade(spec: &mut Arc<RunSpec>, data_dir: &Path) {
+    if spec.observed != ObservedFacts::default() {
+        return;
     }
 
+    let spec = Arc::make_mut(spec);
     let read = |name: &str| fs::read_to_string(data_dir.join(name)).ok();
     if depends_on_python(spec) {
-        facts.python = read(OLD_PYTHON_FILE).map(|path| usual_path(Path::new(&path)));
+        spec.observed.python = read(OLD_PYTHON_FILE).map(|path| usual_path(Path::new(&path)));
     }
 
-    facts.server = if served::was_served(spec) {
+    spec.observed.server = if served::was_served(spec) {
         read(OLD_COMMAND_FILE).and_then(|digest| digest.parse().ok())
     } else {
         let servers = ModelServers::read(data_dir).ok().flatten();
         servers.as_ref().and_then(address_digest)
     };
-    facts
-}
-
-/// Returns the specification of the run in `run_dir` with its [`stored`] facts, if that can be read.
-pub(crate) fn read_spec(run_dir: &Path) -> Option<RunSpec> {
-    let data_dir = state_dir_of(run_dir).ok()?;
-    let (mut spec, _) = single_run::submitted(&data_dir).ok()?;
-    spec.observed = stored(&data_dir, &spec);
-    Some(spec)
 }
 
 /// Whether a program of the run in `run_dir` has failed on an import. The run's store must not be open.

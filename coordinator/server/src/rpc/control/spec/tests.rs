@@ -114,7 +114,33 @@ fn specification_that_an_older_release_stored_is_read() {
         stored[part] = serde_json::json!(["a tag", stored[part]]);
     }
 
-    assert_eq!(serde_json::from_value::<RunSpec>(stored).unwrap(), good());
+    assert_eq!(
+        RunSpec::from_stored(stored.to_string().as_bytes()).unwrap(),
+        good()
+    );
+}
+
+#[test]
+fn stored_run_without_rules_gets_those_of_its_format() {
+    let scores_of = |tiers: &[(Tier, u32)], has_empty_rules: bool| {
+        let mut spec = good();
+        spec.data_set.format = "humaneval_plus jsonl".to_owned();
+        for problem in &mut spec.problems {
+            problem.tiers = tiers.to_vec();
+        }
+        let mut stored = text(&spec);
+        if !has_empty_rules {
+            stored = stored.replace(r#","benchmark":{}"#, "");
+        }
+
+        let read = RunSpec::from_stored(stored.as_bytes()).unwrap();
+        read.data_set.benchmark.scores.into_keys().collect::<Vec<_>>()
+    };
+    let separate = [(Tier::Private, 1), (Tier::Generated, 1)];
+
+    assert_eq!(scores_of(&separate, false), ["base", "plus"]);
+    assert!(scores_of(&separate[1..], false).is_empty());
+    assert!(scores_of(&separate, true).is_empty());
 }
 
 #[test]

@@ -92,7 +92,7 @@ impl ResultRecord {
             if self.results.len() == RESULTS_MAX {
                 note!("this report covers only the first {RESULTS_MAX} replies");
             }
-            if let Some(caveat) = &spec.data_set.rules().warning {
+            if let Some(caveat) = &spec.data_set.benchmark.warning {
                 warning!("{}: {caveat}", spec.data_set.name);
             }
 
