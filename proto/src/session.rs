@@ -505,7 +505,7 @@ pub enum SessionEvent {
         /// For a call of an external method, the digest of a JSON blob with `request`, `occurrence` and `tool_calls`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         exchange: Option<Digest>,
-        /// What the server reported about the model. `None` for offline models and older workers.
+        /// What the server reported about the model. `None` for offline models, and in the answers that early releases stored.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         answered_by: Option<Box<crate::ReportedModel>>,
         /// The run that made this call, if an external method got the reply of an earlier version.

@@ -54,8 +54,7 @@ pub enum TaskType<H = Digest> {
 /// Where a function task's tests run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TestSeparation {
-    /// The tests run in the program's process, so the program can forge its verdict. Older releases support only this
-    /// mode.
+    /// The tests run in the program's process, so the program can forge its verdict.
     Joined,
     /// The tests run in a separate process and sandbox. The program receives only the call arguments.
     Separate,

@@ -143,8 +143,7 @@ pub struct RunRecord {
     /// The blob of the [`roundhouse_proto::method_files::SourceSnapshot`] to which the run's method must keep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<Digest>,
-    /// The totals of a run that has ended. They may be outdated while the run has pending files. Older releases ignore
-    /// them, and drop them when they reopen the run.
+    /// The totals of a run that has ended. They may be outdated while the run has pending files. Early releases stored none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub totals: Option<Box<RunTotals>>,
 }

@@ -106,7 +106,7 @@ fn logs_in_many_directories_do_not_hide_a_cache() {
 }
 
 #[test]
-fn older_worker_reveals_a_cache_by_its_directories() {
+fn older_history_reveals_a_cache_by_its_directories() {
     let history = history_of(json!({"written": ["/lab/kept/0123456789abcdef"]}));
 
     let mut files = run(&[reader("/lab", "kept/0123456789abcdef/output.pkl")]);

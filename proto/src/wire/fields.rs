@@ -1,6 +1,6 @@
 //! Functions that each read and validate one field of a wire message. Their errors identify the field and the message.
 //!
-//! These functions also handle messages that have no domain type, such as requests to the `Control` service.
+//! These functions also handle messages that have no domain type, such as requests to the `ControlPlane` service.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The `Control` service, which handles user commands: submitting, listing, watching, cancelling, retrying and deleting
+//! The `ControlPlane` service, which handles user commands: submitting, listing, watching, cancelling, retrying and deleting
 //! runs, and fetching results.
 //!
 //! Requests that change something become events for the driver. Replies come from queries to the core, which return
@@ -68,7 +68,7 @@ const REPORTS_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent watch and fetch streams combined.
 const STREAMS_MAX: usize = 256;
 
-/// The `Control` service.
+/// The `ControlPlane` service.
 #[derive(Clone)]
 pub struct ControlService {
     events: DriverHandle,
