@@ -19,7 +19,7 @@ use crate::disk::{cannot, if_found};
 use crate::identity::ID_FILE;
 use crate::registry::USAGE_SUFFIX;
 use crate::store::journal::JOURNAL_FILE;
-use crate::store::layout::{self, COMMIT_KEY};
+use crate::store::layout::{self, COMMIT_KEY, SCHEMA_KEY};
 use crate::store::{RecordStore, SledStore, StoreError};
 
 impl PostgresStore {
@@ -60,9 +60,17 @@ impl PostgresStore {
         // A restore would take the only commit of a journal for one that was never acknowledged.
         embedded.commit(&[StoreWrite::Epoch(0)])?;
 
+        // A store without the key has the first version.
+        let mut version = 1;
         let mut writes = Vec::new();
         for entry in entries(snapshot) {
             let (key, value) = entry?;
+            if key == SCHEMA_KEY
+                && let Ok(bytes) = value.as_slice().try_into()
+            {
+                version = u32::from_be_bytes(bytes);
+            }
+
             let write = write_of(&key, &value).map_err(|why| self.damaged(&why))?;
             writes.extend(write);
             if writes.len() >= LARGE_COMMIT {
@@ -70,9 +78,9 @@ impl PostgresStore {
             }
         }
 
-        if !writes.is_empty() {
-            embedded.commit(&writes)?;
-        }
+        // The copy keeps the store's version, so that a backup from before an upgrade still leads back.
+        writes.push(StoreWrite::Schema(version));
+        embedded.commit(&writes)?;
         Ok(())
     }
 

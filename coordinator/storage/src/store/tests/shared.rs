@@ -16,7 +16,7 @@ use super::conformance::{job, run};
 use crate::blobs::{BlobError, BlobStore};
 use crate::registry::{RegistryEntry, RunRegistry};
 use crate::store::postgres::{LeaseAttempt, SharedDataDir, StoreAddress, StoreLease};
-use crate::store::{PostgresStore, RecordStore, StoreError};
+use crate::store::{PostgresStore, RecordStore, SledStore, StoreError};
 
 /// Ends the lease, as if its holder had been silent for long enough.
 pub(super) const EXPIRE: &str = "UPDATE roundhouse_lease SET until = '-infinity'";
@@ -372,6 +372,28 @@ fn newer_store_is_refused() {
             "{error}"
         );
     }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn first_commit_sets_the_version_and_a_copy_keeps_an_older_one() {
+    let Some(server) = PostgresServer::start() else {
+        return;
+    };
+    let version_of_copy = |store: &LeasedStore| {
+        let dir = tempfile::tempdir().unwrap();
+        store.store.export(dir.path()).unwrap();
+        let copy = SledStore::open(dir.path()).unwrap();
+        let mut entries = copy.entries().map(Result::unwrap);
+        entries.find(|(key, _)| key == b"Mschema").unwrap().1
+    };
+    let mut store = take_over(&server);
+
+    store.commit(&[StoreWrite::Epoch(1)]).unwrap();
+    assert_eq!(version_of_copy(&store), [0, 0, 0, 6]);
+
+    store.commit(&[StoreWrite::Schema(5)]).unwrap();
+    assert_eq!(version_of_copy(&store), [0, 0, 0, 5]);
 }
 
 #[test]
