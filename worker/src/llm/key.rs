@@ -168,9 +168,8 @@ impl KeyFile {
             return Err(KeyFileError::EmptyPipe { path });
         }
 
-        let text = decode(&bytes).map_err(|_| KeyFormat::Characters);
-        let key = text.and_then(|text| ApiKey::parse(&text));
-        let key = key.map_err(|why| KeyFileError::Format {
+        let text = decode(&bytes).map_err(|error| failed(error.into()))?;
+        let key = ApiKey::parse(&text).map_err(|why| KeyFileError::Format {
             path: path.to_owned(),
             why,
         })?;
