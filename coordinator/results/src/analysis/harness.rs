@@ -284,6 +284,7 @@ mod tests {
         let mut fixture = Fixture::mixed();
         let spec = Arc::make_mut(&mut fixture.run.spec);
         (spec.data_set.format, spec.lang) = (data_set.to_owned(), lang);
+        spec.data_set.benchmark = spec.data_set.rules_of_format().unwrap_or_default();
         spec.problems[0].task =
             roundhouse_proto::TaskType::from_entry_point(entry_point.map(str::to_owned), None);
         for generation in fixture
@@ -328,7 +329,7 @@ mod tests {
     fn program_that_cannot_be_read_for_now_is_an_error() {
         let mut run = Fixture::mixed().run;
         let spec = Arc::make_mut(&mut run.spec);
-        spec.data_set.format = "livecodebench jsonl".to_owned();
+        spec.data_set.benchmark.counts_harness_idioms = true;
         spec.problems[0].task = roundhouse_proto::TaskType::from_entry_point(None, None);
         for generation in run
             .problems

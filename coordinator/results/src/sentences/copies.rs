@@ -28,7 +28,8 @@ impl CopyTexts {
         let (Some(provenance), Some(copies)) = (&summary.provenance, &summary.copies) else {
             return Vec::new();
         };
-        let (samples, continued) = (copies.samples, copies.continued);
+        let samples = copies.samples;
+        let continued = copies.continued;
         if samples == 0 {
             return Vec::new();
         }

@@ -142,8 +142,7 @@ pub(super) async fn resume(
         request.tokens_per_minute,
         request.connections,
     );
-    let has_limits = limits != CallLimits::default();
-    if has_limits {
+    if limits != CallLimits::default() {
         send(&control.events, Event::LimitsRequested { run, limits }).await?;
     }
 

@@ -119,7 +119,9 @@ fn judgeable_rate_leaves_pass_at_1_unchanged() {
 fn extended_data_set_also_scores_base_tests() {
     let mut fixture = Fixture::mixed();
     assert_eq!(summary(&fixture)["summary"]["suites"], Value::Null);
-    "mbpp_plus jsonl".clone_into(&mut Arc::make_mut(&mut fixture.run.spec).data_set.format);
+    let data_set = &mut Arc::make_mut(&mut fixture.run.spec).data_set;
+    "mbpp_plus jsonl".clone_into(&mut data_set.format);
+    data_set.benchmark = data_set.rules_of_format().unwrap();
     let suites = &summary(&fixture)["summary"]["suites"];
     let rate = 100.0 / 6.0;
     assert_eq!(suites["plus"], json!({"passed": 1, "total": 6, "rate": rate}));

@@ -49,13 +49,13 @@ async fn client_of_another_protocol_changes_nothing() {
     let mut bench = ControlFixture::new().await;
     let spec = spec(1);
     bench.submit_with_blobs(&spec, "").await;
-    let mut stranger = ControlPlaneClient::new(bench.bare_channel.clone());
+    let mut other_client = ControlPlaneClient::new(bench.bare_channel.clone());
     let cancellation = v1::CancelRequest {
         run: spec.run.into(),
         ..v1::CancelRequest::default()
     };
 
-    let unnamed = stranger.cancel(cancellation.clone()).await.unwrap_err();
+    let unnamed = other_client.cancel(cancellation.clone()).await.unwrap_err();
     let step = "install the coordinator's release on this host";
     assert_refusal(&unnamed, "this client has release 0.9 or older", step);
 
@@ -64,7 +64,7 @@ async fn client_of_another_protocol_changes_nothing() {
     request
         .metadata_mut()
         .insert(RELEASE_HEADER, "7.7.7".parse().unwrap());
-    let newer = stranger.cancel(request).await.unwrap_err();
+    let newer = other_client.cancel(request).await.unwrap_err();
     let other = "this client has release 7.7.7 with protocol 900";
     assert_refusal(&newer, other, COORDINATOR_UPGRADE);
 
@@ -75,8 +75,8 @@ async fn client_of_another_protocol_changes_nothing() {
 async fn blobs_need_the_protocol_too() {
     let bench = ControlFixture::new().await;
 
-    let mut stranger = BlobsClient::new(bench.bare_channel.clone());
-    let asked = stranger.stat(v1::StatRequest::default()).await;
+    let mut other_client = BlobsClient::new(bench.bare_channel.clone());
+    let asked = other_client.stat(v1::StatRequest::default()).await;
 
     assert_eq!(asked.unwrap_err().code(), Code::PermissionDenied);
 }
