@@ -103,7 +103,11 @@ async fn forward_messages(
                 };
                 drop(outgoing.send(Ok(allowed.into())).await);
             }
-            Ok(WorkerMsg::CallWanted { .. } | WorkerMsg::CallEnded { .. }) => {}
+            Ok(
+                WorkerMsg::CallWanted { .. }
+                | WorkerMsg::CallsProgressed { .. }
+                | WorkerMsg::CallEnded { .. },
+            ) => {}
             Ok(_) | Err(_) => drop(forwarded.send(msg).await),
         }
     }
