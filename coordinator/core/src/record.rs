@@ -174,6 +174,9 @@ pub struct RunTotals {
     /// The usage of each model that `spent_micros` leaves out. Older releases did not store it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unpriced: BTreeMap<String, Usage>,
+    /// The tokens of the longest answer that has exceeded its limit, or 0. The other runs of the group reserve as many.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub overlong_tokens: u64,
     pub active_ms: u64,
     pub generation_ms: Option<u64>,
 }

@@ -70,9 +70,11 @@ impl Coordinator {
     /// Returns the tokens of the longest answer that has exceeded its limit in a run or its group, or 0.
     pub fn overlong_tokens(&self, id: RunId) -> u64 {
         let runs = self.group_members(id).into_iter().chain(self.runs.get(&id));
-        runs.map(|run| run.open_calls.overlong_tokens())
-            .max()
-            .unwrap_or(0)
+        let tokens_of = |run: &Run| match run.unloaded() {
+            Some(totals) => totals.overlong_tokens,
+            None => run.open_calls.overlong_tokens(),
+        };
+        runs.map(tokens_of).max().unwrap_or(0)
     }
 
     /// Makes a run reserve for answers of `tokens`, whatever their limit.

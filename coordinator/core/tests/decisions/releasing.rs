@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roundhouse_core::record::{PendingFile, StoreWrite};
 use roundhouse_core::run::{RunSource, RunSpec};
 use roundhouse_core::{CoordinatorTimeouts, Effects, Event};
-use roundhouse_proto::Usage;
+use roundhouse_proto::{RemarkForm, SessionEvent, Usage};
 
 use crate::disk::FakeDisk;
 use crate::expected::*;
@@ -23,11 +23,16 @@ fn first_run() -> Arc<RunSpec> {
 
 /// The run was cancelled with one session finished, and the call of another in flight.
 fn releasable() -> TestBench {
+    releasable_after(answer(1, 0, Some(TOKENS), 0))
+}
+
+/// Like [`releasable`], with the given answer in the first session.
+fn releasable_after(answer: SessionEvent) -> TestBench {
     let mut bench = TestBench::asking(&first_run(), 2);
     bench
         .coordinator
         .serve_many(at(bench.now_ms), &mut Effects::default());
-    bench.sessions(1, lease(1), 1, &[answer(1, 0, Some(TOKENS), 0)]);
+    bench.sessions(1, lease(1), 1, &[answer]);
     bench.finish(1, lease(1), 2);
     bench.on(cancel_run(""));
 
@@ -54,6 +59,18 @@ fn read_samples(bench: &TestBench) -> Event {
         spec: first_run(),
         stored: FakeDisk::of(&bench.batches).stored(),
     }
+}
+
+#[test]
+fn answer_beyond_its_limit_outlasts_a_release() {
+    let mut overlong = answer(1, 0, Some(TOKENS), 0);
+    if let SessionEvent::Said { remarks, .. } = &mut overlong {
+        remarks.push(RemarkForm::EXCEEDED_LIMIT.about(""));
+    }
+    let mut bench = releasable_after(overlong);
+
+    assert!(release(&mut bench));
+    assert_eq!(bench.coordinator.overlong_tokens(run()), TOKENS.output);
 }
 
 #[test]

@@ -173,6 +173,7 @@ impl Run {
             spent_tokens: spent.tokens,
             spent_micros: spent.cost.micros(),
             unpriced: self.unpriced_usage(),
+            overlong_tokens: self.open_calls.overlong_tokens(),
             ..RunTotals::default()
         };
 
