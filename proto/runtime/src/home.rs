@@ -9,6 +9,11 @@ pub fn expand_tilde(path: &str, home: &Path) -> Option<PathBuf> {
     is_own_home.then(|| home.join(rest.trim_start_matches('/')))
 }
 
+/// Like [`expand_tilde`], with the home directory of the current user.
+pub fn in_own_home(path: &str) -> Option<PathBuf> {
+    expand_tilde(path, &std::env::home_dir()?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,6 +4,8 @@ use csv::{Terminator, WriterBuilder};
 
 /// The characters with which a spreadsheet's formula may begin.
 const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
+/// Each row has its own writer, whose default buffer of 8 KiB would take longer to clear than a usual row takes to write.
+const ROW_BUFFER_BYTES: usize = 256;
 
 /// Formats a row, including its line terminator.
 pub fn row<'a>(cells: impl Iterator<Item = &'a str>) -> String {
@@ -14,6 +16,7 @@ pub fn row<'a>(cells: impl Iterator<Item = &'a str>) -> String {
 /// Formats a row whose texts have been through [`cell`]. A negative number must not, since it would become text.
 pub fn escaped_row(cells: &[String]) -> String {
     let mut writer = WriterBuilder::new()
+        .buffer_capacity(ROW_BUFFER_BYTES)
         .terminator(Terminator::CRLF)
         .from_writer(Vec::new());
     writer.write_record(cells).expect("a vector accepts every write");

@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::{Arg, ArgAction, Args, Command};
 use roundhouse_dataset::python_to_json;
 use roundhouse_proto::diagnostic::Diagnostic;
-use roundhouse_runtime::home::expand_tilde;
+use roundhouse_runtime::home::in_own_home;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_worker::external::split_function;
 use toml::{Table, Value};
@@ -198,8 +198,7 @@ impl<'a> KeyReader<'a> {
 
     /// Resolves a path against the file's directory, or against the home directory if it starts with `~`.
     fn resolve(&self, path: &str) -> String {
-        let in_home = std::env::home_dir().and_then(|home| expand_tilde(path, &home));
-        let resolved = in_home.unwrap_or_else(|| self.directory.join(path));
+        let resolved = in_own_home(path).unwrap_or_else(|| self.directory.join(path));
         resolved.display().to_string()
     }
 

@@ -13,6 +13,8 @@
 //! D worker:16                                         draining workers
 //! ```
 
+use std::borrow::Cow;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
@@ -78,9 +80,13 @@ impl KeyChange {
     }
 }
 
-/// Puts the write of this release's version before `writes`. As a write, it also reaches the journal, and so every backup.
-pub(super) fn with_version(writes: &[StoreWrite]) -> Vec<StoreWrite> {
-    [&[StoreWrite::Schema(SCHEMA)], writes].concat()
+/// Puts the write of this release's version before `writes`, unless an earlier commit has stored it. As a write, it also
+/// reaches the journal, and so every backup.
+pub(super) fn with_version(writes: &[StoreWrite], is_stored: bool) -> Cow<'_, [StoreWrite]> {
+    if is_stored {
+        return writes.into();
+    }
+    [&[StoreWrite::Schema(SCHEMA)], writes].concat().into()
 }
 
 /// Returns the map changes for `writes`, in the same order. `keys` must return all keys in the map that start with a

@@ -267,13 +267,8 @@ impl RecordStore for PostgresStore {
     }
 
     fn commit(&mut self, writes: &[StoreWrite]) -> Result<u64, StoreError> {
-        let versioned;
-        let writes = if self.0.commits.lock().has_stored_version {
-            writes
-        } else {
-            versioned = layout::with_version(writes);
-            &versioned
-        };
+        let has_stored_version = self.0.commits.lock().has_stored_version;
+        let writes = &layout::with_version(writes, has_stored_version);
 
         let changes = layout::changes(&EncodedWrites::encode(writes)?, |prefix| {
             keys(&mut self.pooled(), prefix)

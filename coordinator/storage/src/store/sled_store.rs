@@ -54,6 +54,8 @@ pub struct SledStore {
     db_dir: PathBuf,
     journal: EventJournal,
     commit: u64,
+    /// Whether a commit has recorded this release's version. A new database has it too, but its journal does not.
+    has_stored_version: bool,
     failed: bool,
     data_dir: PathBuf,
     lock: DataDirLock,
@@ -65,6 +67,7 @@ struct OpenedParts {
     db_file: File,
     journal: EventJournal,
     commit: u64,
+    has_stored_version: bool,
 }
 
 /// The disk usage of a database before and after compaction, in bytes.
@@ -118,6 +121,7 @@ impl SledStore {
                 db_dir: replace::db_dir(data_dir),
                 journal: parts.journal,
                 commit: parts.commit,
+                has_stored_version: parts.has_stored_version,
                 failed: false,
                 data_dir: data_dir.to_owned(),
                 lock,
@@ -149,11 +153,14 @@ impl SledStore {
         }
 
         let journal = EventJournal::open(data_dir, &db_dir, commit)?;
+        let version = catch_sled_panic(&db_dir, || db.get(SCHEMA_KEY))?;
+        let is_current = version.is_some_and(|version| version == SCHEMA.to_be_bytes());
         Ok(OpenedParts {
             db,
             db_file,
             journal,
             commit,
+            has_stored_version: commit > 0 && is_current,
         })
     }
 
@@ -227,12 +234,6 @@ impl SledStore {
         })
     }
 
-    /// Whether a commit has recorded this release's version. A new database has it too, but its journal does not.
-    fn has_stored_version(&self) -> Result<bool, StoreError> {
-        let version = catch_sled_panic(&self.db_dir, || self.db.get(SCHEMA_KEY))?;
-        Ok(self.commit > 0 && version.is_some_and(|version| version == SCHEMA.to_be_bytes()))
-    }
-
     fn commit_changes(
         &mut self,
         commit: u64,
@@ -274,13 +275,7 @@ impl RecordStore for SledStore {
             return Err(StoreError::Closed);
         }
 
-        let versioned;
-        let writes = if self.has_stored_version()? {
-            writes
-        } else {
-            versioned = layout::with_version(writes);
-            &versioned
-        };
+        let writes = &*layout::with_version(writes, self.has_stored_version);
 
         let commit = self.commit + 1;
         let mut batch = sled::Batch::default();
@@ -303,6 +298,7 @@ impl RecordStore for SledStore {
         }
         self.failed = false;
         self.commit = commit;
+        self.has_stored_version = true;
 
         for write in writes {
             if let StoreWrite::Deleted(run) = write {

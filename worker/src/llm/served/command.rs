@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use roundhouse_proto::amounts;
-use roundhouse_runtime::home::expand_tilde;
+use roundhouse_runtime::home::in_own_home;
 
 const MODEL: &str = "{model}";
 const PORT: &str = "{port}";
@@ -89,8 +89,7 @@ impl ServeCommand {
 
 /// Replaces a leading `~` with the user's home directory.
 pub fn with_home(path: &str) -> String {
-    let expanded = std::env::home_dir().and_then(|home| expand_tilde(path, &home));
-    expanded.map_or_else(|| path.to_owned(), |path| path.display().to_string())
+    in_own_home(path).map_or_else(|| path.to_owned(), |path| path.display().to_string())
 }
 
 impl FromStr for ServeCommand {
