@@ -2,7 +2,7 @@
 
 import sys
 
-from prelude import ILLEGAL_TEST, open_test, parse_float
+from checker_prelude import ILLEGAL_TEST, open_test, parse_float
 
 # The second term keeps rounding from rejecting an error of exactly 1e-4.
 ERROR_MAX = 1e-4 + 1e-12

@@ -1,6 +1,6 @@
 """1579_B: an answer is at most n left rotations of segments that sort the array."""
 
-from prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Reader, check_cases, require, require_legal
 
 # The statement allows 50. Rotating a far longer array would take too long.
 SIZE_MAX = 1000

@@ -1,6 +1,6 @@
 """1579_D: an answer is a longest list of talks in which nobody exceeds their sociability."""
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

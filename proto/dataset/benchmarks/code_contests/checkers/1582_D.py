@@ -1,6 +1,6 @@
 """1582_D: an answer has no zero, is orthogonal to the array, and its magnitudes add up to at most 1e9."""
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

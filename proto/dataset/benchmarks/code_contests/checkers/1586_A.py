@@ -1,6 +1,6 @@
 """1586_A: an answer lists the indices of a largest subset whose sum is composite."""
 
-from prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Reader, check_cases, require, require_legal
 
 # The statement allows 20,000. Trial division of a far larger sum would take too long.
 TOTAL_MAX = 10**7

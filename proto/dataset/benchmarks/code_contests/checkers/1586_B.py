@@ -2,7 +2,7 @@
 
 from bisect import bisect_right
 
-from prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Reader, check_cases, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -3,7 +3,7 @@
 If there are no such paths, it is NO and the expected number of extra queries.
 """
 
-from prelude import Answer, NoSolution, Reader, check_single_case, require
+from checker_prelude import Answer, NoSolution, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:

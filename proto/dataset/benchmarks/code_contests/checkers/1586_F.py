@@ -1,6 +1,6 @@
 """1586_F: the output colors the edges with the fewest colors, so that no path of k edges has just one."""
 
-from prelude import Answer, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Reader, check_single_case, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -7,7 +7,7 @@ each question, and examines only the disputed ones, whose answer differs from th
 import sys
 from array import array
 
-from prelude import ILLEGAL_TEST, Reader, WrongAnswer, open_test, require_legal, tokens_match
+from checker_prelude import ILLEGAL_TEST, Reader, WrongAnswer, open_test, require_legal
 
 # A longer number overflows anyway, and `int` would be slow for a very long one.
 NUMBER_LENGTH_MAX = 40
@@ -35,8 +35,8 @@ def read_numbers(test: Reader) -> "array[int]":
 
 
 def read_disputed_answers(tokens: "list[bytes]", expected_tokens: "list[bytes]") -> "list[int | None]":
-    """Returns the program's answers, with None for each that matches the expected one."""
-    matches = list(map(tokens_match, tokens, expected_tokens))
+    """Returns the program's answers, with None for each that equals the expected one."""
+    matches = [token == expected_token for token, expected_token in zip(tokens, expected_tokens)]
     matches += [False] * (len(tokens) - len(matches))
 
     reader = Reader([b"0" if is_same else token for token, is_same in zip(tokens, matches)])

@@ -1,6 +1,6 @@
 """1594_A: an answer is a range of at least two integers that add up to n."""
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

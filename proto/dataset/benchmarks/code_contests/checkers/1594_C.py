@@ -1,6 +1,6 @@
 """1594_C: an answer is the fewest numbers such that no wrong letter's position is a common multiple."""
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

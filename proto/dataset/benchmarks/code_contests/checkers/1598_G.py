@@ -2,7 +2,7 @@
 
 from itertools import zip_longest
 
-from prelude import Answer, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Reader, check_single_case, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:

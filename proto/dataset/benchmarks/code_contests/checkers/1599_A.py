@@ -1,6 +1,6 @@
 """1599_A: the output places every weight once, so that after each step the given side is heavier."""
 
-from prelude import Answer, NoSolution, Reader, check_single_case, require
+from checker_prelude import Answer, NoSolution, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -1,6 +1,6 @@
 """1599_J: the output is an array in which each given number is the sum of two elements, or NO."""
 
-from prelude import Answer, NoSolution, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, NoSolution, Reader, check_single_case, require, require_legal
 
 # The statement allows 1,000. Trying all pairs of a far longer array would take too long.
 SIZE_MAX = 3000

@@ -2,7 +2,7 @@
 
 from itertools import combinations
 
-from prelude import Answer, NoSolution, Reader, check_single_case, require
+from checker_prelude import Answer, NoSolution, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:

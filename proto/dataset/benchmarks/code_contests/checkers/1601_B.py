@@ -1,6 +1,6 @@
 """1601_B: the output is the depths that a shortest series of jumps to the ground reaches, or -1."""
 
-from prelude import Answer, NoSolution, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, NoSolution, Reader, check_single_case, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -1,6 +1,6 @@
 """1604_D: an answer is an n from 1 to 2e18 for which n mod x equals y mod n."""
 
-from prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Reader, check_cases, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -4,7 +4,7 @@ For a string of a and b, that holds exactly if both ends are the same letter. Mo
 letters too. The two conditions differ there, and right programs use either, so either is enough.
 """
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -3,7 +3,7 @@
 Left of the cut, every red cell exceeds every blue one. Right of it, every blue cell exceeds every red one.
 """
 
-from prelude import Answer, NoSolution, Reader, check_cases, require
+from checker_prelude import Answer, NoSolution, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

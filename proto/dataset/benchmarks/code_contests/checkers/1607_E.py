@@ -1,6 +1,6 @@
 """1607_E: an answer is a cell from which the robot executes the most commands before it falls."""
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 MOVES = {"L": (0, -1), "R": (0, 1), "U": (-1, 0), "D": (1, 0)}
 

@@ -1,6 +1,6 @@
 """1607_F: an answer is a cell from which the robot makes the most moves, and the number of those moves."""
 
-from prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Reader, check_cases, require, require_legal
 
 # Marks the cells that end a walk: those around the board, and those already visited.
 STOP = ord(" ")

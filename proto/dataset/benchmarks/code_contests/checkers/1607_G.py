@@ -1,6 +1,6 @@
 """1607_G: an answer is the smallest balance, and portions of m grams from each dish that achieve it."""
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

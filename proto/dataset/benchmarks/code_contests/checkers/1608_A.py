@@ -1,6 +1,6 @@
 """1608_A: an answer is n increasing numbers from 1 to 1e9, of which none divides the next."""
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -1,6 +1,6 @@
 """1608_B: an answer is a permutation with exactly a local maximums and b local minimums, or -1."""
 
-from prelude import Answer, NoSolution, Reader, check_cases, is_permutation, require
+from checker_prelude import Answer, NoSolution, Reader, check_cases, is_permutation, require
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -3,7 +3,7 @@
 If a generated test repeats a value, its copies count as different elements.
 """
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -1,6 +1,6 @@
 """1615_D: an answer gives every edge a value, keeps the known ones and fits each elf's parity, or is NO."""
 
-from prelude import Answer, NoSolution, Reader, check_cases, require
+from checker_prelude import Answer, NoSolution, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -1,6 +1,6 @@
 """1615_G: the output replaces the zeros so that the most different values have an equal neighbor."""
 
-from prelude import Answer, Reader, check_single_case, require
+from checker_prelude import Answer, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:

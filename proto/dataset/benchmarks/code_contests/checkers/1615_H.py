@@ -1,6 +1,6 @@
 """1615_H: the output is scores that satisfy every requirement, with the smallest total change."""
 
-from prelude import Answer, Reader, check_single_case, require
+from checker_prelude import Answer, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:

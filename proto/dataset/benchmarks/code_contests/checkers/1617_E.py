@@ -1,6 +1,6 @@
 """1617_E: the output is two chocolates that are the most exchanges apart, and the number of exchanges."""
 
-from prelude import Answer, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Reader, check_single_case, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:

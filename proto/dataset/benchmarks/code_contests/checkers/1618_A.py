@@ -1,6 +1,6 @@
 """1618_A: an answer is three positive numbers, in any order, whose seven subset sums are the given ones."""
 
-from prelude import Answer, Reader, check_cases
+from checker_prelude import Answer, Reader, check_cases
 
 
 def check(case: Reader, answer: Answer) -> None:

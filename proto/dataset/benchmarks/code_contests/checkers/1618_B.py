@@ -1,6 +1,6 @@
 """1618_B: an answer is a word of n letters whose bigrams, without one of them, are the given ones."""
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

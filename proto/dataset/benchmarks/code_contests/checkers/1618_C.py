@@ -1,6 +1,6 @@
 """1618_C: an answer is a number that divides exactly one of any two adjacent elements, or 0."""
 
-from prelude import Answer, NoSolution, Reader, check_cases, require
+from checker_prelude import Answer, NoSolution, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

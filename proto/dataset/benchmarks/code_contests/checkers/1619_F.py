@@ -1,6 +1,6 @@
 """1619_F: an answer seats all players evenly in each game, and shares the larger tables evenly among them."""
 
-from prelude import Answer, Reader, check_cases, is_permutation, require, require_legal
+from checker_prelude import Answer, Reader, check_cases, is_permutation, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:

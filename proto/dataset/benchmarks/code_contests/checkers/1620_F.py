@@ -3,7 +3,7 @@
 That graph is bipartite exactly if no three elements form a decreasing subsequence.
 """
 
-from prelude import Answer, NoSolution, Reader, check_cases, require
+from checker_prelude import Answer, NoSolution, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

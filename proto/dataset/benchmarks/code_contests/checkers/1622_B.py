@@ -1,6 +1,6 @@
 """1622_B: an answer is a permutation that rates liked songs above disliked ones, with the smallest change."""
 
-from prelude import Answer, Reader, check_cases, is_permutation, require
+from checker_prelude import Answer, Reader, check_cases, is_permutation, require
 
 
 def check(case: Reader, answer: Answer) -> None:

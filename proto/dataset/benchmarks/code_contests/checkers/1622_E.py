@@ -1,6 +1,6 @@
 """1622_E: an answer is a permutation of the points that puts the results farthest from the expectations."""
 
-from prelude import Answer, Reader, check_cases, is_permutation, require
+from checker_prelude import Answer, Reader, check_cases, is_permutation, require
 
 
 def check(case: Reader, answer: Answer) -> None:

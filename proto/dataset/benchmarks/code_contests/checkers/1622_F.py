@@ -1,6 +1,6 @@
 """1622_F: the output is a largest subset of 1 to n whose factorials multiply to a square."""
 
-from prelude import Answer, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Reader, check_single_case, require, require_legal
 
 # The statement allows a million. Sieving far more numbers would take too long.
 LIMIT_MAX = 2 * 10**6

@@ -1,6 +1,6 @@
 """1623_B: an answer lists the ranges in any order, each with the number that splits it into given ranges."""
 
-from prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:

@@ -1,12 +1,12 @@
-"""What all CodeContests checkers share: the official comparison, a token reader, and the rule for a case.
+"""What the built-in checkers share: a token reader, and the rule for a case.
 
 A checker passes a function to `check_cases` or `check_single_case`. The function reads one case, then reads
 one whole answer, and only then states its rules. It runs on the expected answer first, and then on the
-program's. A case passes if its tokens match the expected ones officially, or if it obeys the rules and is as
-good as the expected answer.
+program's. A case passes if its tokens equal the expected ones, or if it obeys the rules and is as good as the
+expected answer. Both outputs are read in lower case, unless the checker passes `keeps_case`.
 
-Many generated tests break their statement, and so do their expected answers. An answer may therefore break
-a `forbid` rule as often as the expected one does. No other rule is ever waived. If the rules cannot decide,
+A generated test may break its statement, and so may its expected answer. An answer may therefore break a
+`forbid` rule as often as the expected one does. No other rule is ever waived. If the rules cannot decide,
 only the expected answer passes.
 
 This file and a checker are loaded as one text, so a checker must not redefine a name from here. That text runs
@@ -80,7 +80,7 @@ class Reader:
 
 
 class Answer(Reader):
-    """Reads an output in lower case, and records how good the current case's answer is."""
+    """Reads an output, and records how good the current case's answer is."""
 
     end_reason = "the output ends too early"
     costs: dict[str, int]
@@ -93,7 +93,8 @@ class Answer(Reader):
         return is_next
 
     def says_yes(self) -> bool:
-        word = self.word()
+        """Reads YES or NO, in any letter case."""
+        word = self.word().lower()
         require(word in ("yes", "no"), "the answer starts with neither YES nor NO")
         return word == "yes"
 
@@ -129,52 +130,36 @@ def is_permutation(values: list[int]) -> bool:
     return sorted(values) == list(range(1, len(values) + 1))
 
 
-def check_cases(check: Check) -> None:
+def check_cases(check: Check, *, keeps_case: bool = False) -> None:
     """Judges a test whose input starts with the number of cases."""
-    test, output, expected = open_test()
+    test, output, expected = open_test(keeps_case=keeps_case)
     count = test.integer() if test.tokens else 0
     _check_all(check, test, output, expected, count, "case {}: ")
 
 
-def check_single_case(check: Check) -> None:
-    test, output, expected = open_test()
+def check_single_case(check: Check, *, keeps_case: bool = False) -> None:
+    test, output, expected = open_test(keeps_case=keeps_case)
     _check_all(check, test, output, expected, 1, "")
 
 
-def open_test() -> tuple[Reader, Answer, Answer]:
-    """Returns the input, the output and the expected output. Exits if the output matches or is empty."""
+def open_test(*, keeps_case: bool = False) -> tuple[Reader, Answer, Answer]:
+    """Returns the input, the output and the expected output. Exits if the output is that one, or is empty."""
     test, output, expected = map(_read_file, sys.argv[1:4])
-    if matches_officially(output, expected):
-        sys.exit(0)
+    if not keeps_case:
+        output, expected = output.lower(), expected.lower()
 
-    expected_tokens = _split(expected, -1)
-    output_tokens = _split(output, len(expected_tokens) + _EXTRA_TOKENS_MAX)
+    expected_tokens = expected.split()
+    output_tokens = output.split(None, len(expected_tokens) + _EXTRA_TOKENS_MAX)
+    if output_tokens == expected_tokens:
+        sys.exit(0)
     if not output_tokens:
         sys.exit("the output is empty")
     return Reader(test.split()), Answer(output_tokens), Answer(expected_tokens)
 
 
-def matches_officially(output: bytes, expected: bytes) -> bool:
-    """Compares two outputs exactly as `Comparator::CodeContests` does."""
-    expected_tokens = _split(expected, -1)
-    return _all_match(_split(output, len(expected_tokens)), expected_tokens)
-
-
-def tokens_match(actual: bytes, expected: bytes) -> bool:
-    if actual == expected:
-        return True
-
-    actual, expected = actual.strip(b"F"), expected.strip(b"F")
-    if _is_integer(actual) and _is_integer(expected):
-        digits = actual.lstrip(b"+-0")
-        has_same_sign = actual.startswith(b"-") == expected.startswith(b"-")
-        return digits == expected.lstrip(b"+-0") and (has_same_sign or not digits)
-    return abs(parse_float(actual) - parse_float(expected)) < 1e-5
-
-
 def parse_float(token: bytes) -> float:
     """Returns NaN, which is close to nothing, unless the token is a decimal number."""
-    is_decimal = not token.translate(None, b"0123456789+-.e")
+    is_decimal = not token.translate(None, b"0123456789+-.eE")
     try:
         return float(token if is_decimal else "nan")
     except ValueError:
@@ -191,10 +176,10 @@ def _check_all(check: Check, test: Reader, output: Answer, expected: Answer, cou
 
         if isinstance(expected_fault, EOFError):
             # The case or its expected answer is incomplete, so the later expected answers are unknown.
-            if _all_match(output.tokens[output.position :], expected.tokens[expected_start:]):
+            if output.tokens[output.position :] == expected.tokens[expected_start:]:
                 return
             expected.position = len(expected.tokens)
-        elif _all_match(output.tokens[output.position : output_end], expected_tokens):
+        elif output.tokens[output.position : output_end] == expected_tokens:
             output.position = output_end
             has_copied_fault |= isinstance(expected_fault, WrongAnswer)
             continue
@@ -207,7 +192,7 @@ def _check_all(check: Check, test: Reader, output: Answer, expected: Answer, cou
 
     # The expected output may go on after the last case. If it broke a rule, that may be part of its answer.
     surplus = output.tokens[output.position :]
-    if (surplus or has_copied_fault) and not _all_match(surplus, expected.tokens[expected.position :]):
+    if (surplus or has_copied_fault) and surplus != expected.tokens[expected.position :]:
         sys.exit("the output goes on after the last answer" if surplus else output.end_reason)
 
 
@@ -225,7 +210,7 @@ def _find_fault(check: Check, test: Reader, answer: Answer) -> Exception | None:
 
     if test.junk or answer.junk:
         answer.costs, answer.offenders = {}, {}
-        token = repr(answer.junk[:20].replace(b"F", b"\f"))[1:]
+        token = repr(answer.junk[:20])[1:]
         return WrongAnswer(ILLEGAL_TEST if test.junk else f"a token is not a valid integer: {token}")
     return fault
 
@@ -259,18 +244,9 @@ def _read_file(path: str) -> bytes:
         return file.read()
 
 
-def _split(text: bytes, splits_max: int) -> list[bytes]:
-    """Returns tokens in lower case. A form feed does not separate them, so a capital F stands in for it."""
-    return text.lower().replace(b"\f", b"F").split(None, splits_max)
-
-
-def _all_match(actual: list[bytes], expected: list[bytes]) -> bool:
-    return len(actual) == len(expected) and (actual == expected or all(map(tokens_match, actual, expected)))
-
-
 def _is_integer(token: bytes) -> bool:
     return token.isdigit() or (token[:1] in b"+-" and token[1:].isdigit())
 
 
-# In the joined text, this lets the checker's `from prelude import ...` find the names above.
-sys.modules.setdefault("prelude", sys.modules[__name__])
+# In the joined text, this lets the checker's `from checker_prelude import ...` find the names above.
+sys.modules.setdefault("checker_prelude", sys.modules[__name__])
