@@ -1,4 +1,4 @@
-"""What the built-in checkers share: a token reader, and the rule for a case.
+"""What the built-in checkers share: readers for a test, and the rule for a case.
 
 A checker passes a function to `check_cases` or `check_single_case`. The function reads one case, then reads
 one whole answer, and only then states its rules. It runs on the expected answer first, and then on the
@@ -8,6 +8,9 @@ expected answer. Both outputs are read in lower case, unless the checker passes 
 A generated test may break its statement, and so may its expected answer. An answer may therefore break a
 `forbid` rule as often as the expected one does. No other rule is ever waived. If the rules cannot decide,
 only the expected answer passes.
+
+A checker may also pass a function that validates the whole input against the statement's constraints. It runs
+only after a rejection, and never changes a verdict: the message then names the first broken constraint.
 
 This file and a checker are loaded as one text, so a checker must not redefine a name from here. That text runs
 anew for every test, so this file imports nothing slow.
@@ -19,14 +22,18 @@ import sys
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable, Sequence
+    from typing import NoReturn
 
     Check = Callable[["Reader", "Answer"], None]
+    Validate = Callable[["Input"], None]
 
 ILLEGAL_TEST = "the answer differs from the expected one, and the test breaks the statement's rules"
 # No right output has this many tokens more than the expected one. Splitting 64 MiB would exhaust the memory.
 _EXTRA_TOKENS_MAX = 2_000_000
 _INTEGER_LENGTH_MAX = 40
+# Validating a larger input could use up the checker's time, and the verdict would be lost.
+_VALIDATED_BYTES_MAX = 1 << 20
 
 
 class WrongAnswer(Exception):
@@ -35,6 +42,10 @@ class WrongAnswer(Exception):
 
 class NoSolution(Exception):
     """The answer says that the case has no solution."""
+
+
+class BrokenConstraint(Exception):
+    """The input breaks a constraint of the statement. The argument says which."""
 
 
 class Reader:
@@ -116,6 +127,92 @@ class Answer(Reader):
         self.offenders[reason] = offenders
 
 
+class Input:
+    """Reads an input by lines, and raises `BrokenConstraint` where it differs from the statement.
+
+    Blank lines are skipped. Names are the statement's, and bounds include both ends.
+    """
+
+    def __init__(self, text: bytes) -> None:
+        self.lines = ((number, line) for number, line in enumerate(text.split(b"\n"), 1) if line.strip())
+        self.totals: dict[str, int] = {}
+
+    def cases(self, count_max: int) -> range:
+        return range(self.integer("t", 1, count_max))
+
+    def integer(self, name: str, low: int, high: int) -> int:
+        return self.array(name, 1, low, high)[0]
+
+    def array(self, name: str, count: int, low: int, high: int) -> list[int]:
+        return [self.parse(name, token, low, high) for token in self.line(count)]
+
+    def row(self, **bounds: tuple[int, int]) -> list[int]:
+        """Reads a line that has one integer for each name."""
+        tokens = self.line(len(bounds))
+        return [self.parse(name, token, *bounds[name]) for name, token in zip(bounds, tokens)]
+
+    def rows(self, count: int, **bounds: tuple[int, int]) -> list[list[int]]:
+        return [self.row(**bounds) for _ in range(count)]
+
+    def word(self, name: str, letters: bytes, length_min: int, length_max: int) -> bytes:
+        word = self.line(1)[0]
+        self.require_letters(name, word, letters)
+        self.require_between(f"the length of {name}", len(word), length_min, length_max)
+        return word
+
+    def line(self, token_count: int) -> list[bytes]:
+        if token_count == 0:
+            return []
+        number, line = next(self.lines, (0, b""))
+        self.require(number > 0, "the input ends too early")
+
+        tokens = line.split()
+        self.require_between(f"the number of values in line {number}", len(tokens), token_count, token_count)
+        return tokens
+
+    def parse(self, name: str, token: bytes, low: int, high: int) -> int:
+        if len(token) > _INTEGER_LENGTH_MAX or not _is_integer(token):
+            raise BrokenConstraint(f"{name} is {_quote(token)}, but must be from {low} to {high}")
+        self.require_between(name, int(token), low, high)
+        return int(token)
+
+    def add_to_total(self, name: str, value: int, total_max: int) -> None:
+        """Bounds the sum of `name` over all cases."""
+        self.totals[name] = self.totals.get(name, 0) + value
+        self.require(self.totals[name] <= total_max, f"the sum of {name} exceeds {total_max}")
+
+    def require(self, condition: bool, fault: str) -> None:
+        if not condition:
+            raise BrokenConstraint(fault)
+
+    def require_between(self, name: str, value: int, low: int, high: int) -> None:
+        if not low <= value <= high:
+            allowed = str(low) if low == high else f"from {low} to {high}"
+            raise BrokenConstraint(f"{name} is {value}, but must be {allowed}")
+
+    def require_letters(self, name: str, word: bytes, letters: bytes) -> None:
+        others = word.translate(None, letters)
+        self.require(not others, f"{name} contains {_quote(others[:1])}, which is not in {_quote(letters)}")
+
+    def require_distinct(self, name: str, values: Sequence[object]) -> None:
+        self.require(len(set(values)) == len(values), f"{name} are not distinct")
+
+    def require_connected(self, size: int, edges: Iterable[Sequence[int]]) -> None:
+        """The nodes are 1 to `size`, and an edge starts with its two ends."""
+        neighbors: list[list[int]] = [[] for _ in range(size + 1)]
+        for first, second, *_ in edges:
+            neighbors[first].append(second)
+            neighbors[second].append(first)
+
+        reached = {1}
+        stack = [1]
+        while stack:
+            new_nodes = set(neighbors[stack.pop()]) - reached
+            reached |= new_nodes
+            stack += new_nodes
+        self.require(len(reached) == size, "the edges do not connect all nodes")
+
+
 def require(condition: bool, reason: str) -> None:
     if not condition:
         raise WrongAnswer(reason)
@@ -130,19 +227,19 @@ def is_permutation(values: list[int]) -> bool:
     return sorted(values) == list(range(1, len(values) + 1))
 
 
-def check_cases(check: Check, *, keeps_case: bool = False) -> None:
+def check_cases(check: Check, validate: Validate | None = None, *, keeps_case: bool = False) -> None:
     """Judges a test whose input starts with the number of cases."""
-    test, output, expected = open_test(keeps_case=keeps_case)
+    test, output, expected = open_test(validate, keeps_case=keeps_case)
     count = test.integer() if test.tokens else 0
-    _check_all(check, test, output, expected, count, "case {}: ")
+    _check_all(check, validate, test, output, expected, count, "case {}: ")
 
 
-def check_single_case(check: Check, *, keeps_case: bool = False) -> None:
-    test, output, expected = open_test(keeps_case=keeps_case)
-    _check_all(check, test, output, expected, 1, "")
+def check_single_case(check: Check, validate: Validate | None = None, *, keeps_case: bool = False) -> None:
+    test, output, expected = open_test(validate, keeps_case=keeps_case)
+    _check_all(check, validate, test, output, expected, 1, "")
 
 
-def open_test(*, keeps_case: bool = False) -> tuple[Reader, Answer, Answer]:
+def open_test(validate: Validate | None = None, *, keeps_case: bool = False) -> tuple[Reader, Answer, Answer]:
     """Returns the input, the output and the expected output. Exits if the output is that one, or is empty."""
     test, output, expected = map(_read_file, sys.argv[1:4])
     if not keeps_case:
@@ -153,8 +250,18 @@ def open_test(*, keeps_case: bool = False) -> tuple[Reader, Answer, Answer]:
     if output_tokens == expected_tokens:
         sys.exit(0)
     if not output_tokens:
-        sys.exit("the output is empty")
+        reject("the output is empty", validate)
     return Reader(test.split()), Answer(output_tokens), Answer(expected_tokens)
+
+
+def reject(reason: str, validate: Validate | None, known_fault: str = "") -> NoReturn:
+    """Exits with `reason`, and adds how the test breaks the statement: by `validate`, or else `known_fault`."""
+    fault = _find_broken_constraint(validate) or known_fault
+    if not fault:
+        sys.exit(reason)
+    if reason.endswith(ILLEGAL_TEST):
+        sys.exit(f"{reason}: {fault}")
+    sys.exit(f"{reason}; the test breaks the statement: {fault}")
 
 
 def parse_float(token: bytes) -> float:
@@ -166,13 +273,25 @@ def parse_float(token: bytes) -> float:
         return float("nan")
 
 
-def _check_all(check: Check, test: Reader, output: Answer, expected: Answer, count: int, label: str) -> None:
+def _check_all(
+    check: Check,
+    validate: Validate | None,
+    test: Reader,
+    output: Answer,
+    expected: Answer,
+    count: int,
+    label: str,
+) -> None:
     has_copied_fault = False
+    # A wrong expected answer reveals what `validate` cannot see, such as a promised solution that is missing.
+    test_fault = ""
     for number in range(1, count + 1):
         case_start, expected_start = test.position, expected.position
         expected_fault = _find_fault(check, test, expected)
         expected_tokens = expected.tokens[expected_start : expected.position]
         output_end = output.position + len(expected_tokens)
+        if isinstance(expected_fault, WrongAnswer) or any(expected.offenders.values()):
+            test_fault = "its expected output is not a right answer"
 
         if isinstance(expected_fault, EOFError):
             # The case or its expected answer is incomplete, so the later expected answers are unknown.
@@ -188,12 +307,26 @@ def _check_all(check: Check, test: Reader, output: Answer, expected: Answer, cou
         fault = _find_fault(check, test, output)
         reason = _explain(fault, expected_fault) if fault else _compare(output, expected, expected_fault)
         if reason:
-            sys.exit(label.format(number) + reason)
+            reject(label.format(number) + reason, validate, test_fault)
 
     # The expected output may go on after the last case. If it broke a rule, that may be part of its answer.
     surplus = output.tokens[output.position :]
     if (surplus or has_copied_fault) and surplus != expected.tokens[expected.position :]:
-        sys.exit("the output goes on after the last answer" if surplus else output.end_reason)
+        reason = "the output goes on after the last answer" if surplus else output.end_reason
+        reject(reason, validate, test_fault)
+
+
+def _find_broken_constraint(validate: Validate | None) -> str:
+    text = _read_file(sys.argv[1])
+    if validate is None or len(text) > _VALIDATED_BYTES_MAX:
+        return ""
+
+    test = Input(text)
+    try:
+        validate(test)
+    except BrokenConstraint as error:
+        return str(error)
+    return "the input has too many lines" if next(test.lines, None) else ""
 
 
 def _find_fault(check: Check, test: Reader, answer: Answer) -> Exception | None:
@@ -210,7 +343,7 @@ def _find_fault(check: Check, test: Reader, answer: Answer) -> Exception | None:
 
     if test.junk or answer.junk:
         answer.costs, answer.offenders = {}, {}
-        token = repr(answer.junk[:20])[1:]
+        token = _quote(answer.junk)
         return WrongAnswer(ILLEGAL_TEST if test.junk else f"a token is not a valid integer: {token}")
     return fault
 
@@ -242,6 +375,10 @@ def _compare(output: Answer, expected: Answer, expected_fault: Exception | None)
 def _read_file(path: str) -> bytes:
     with open(path, "rb") as file:
         return file.read()
+
+
+def _quote(token: bytes) -> str:
+    return repr(token[:30])[1:]
 
 
 def _is_integer(token: bytes) -> bool:

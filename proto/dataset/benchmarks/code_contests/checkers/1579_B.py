@@ -1,6 +1,6 @@
 """1579_B: an answer is at most n left rotations of segments that sort the array."""
 
-from checker_prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_cases, require, require_legal
 
 # The statement allows 50. Rotating a far longer array would take too long.
 SIZE_MAX = 1000
@@ -22,4 +22,9 @@ def check(case: Reader, answer: Answer) -> None:
     require(values == sorted(values), "the shifts do not sort the array")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(1000):
+        test.array("a_i", test.integer("n", 2, 50), -(10**9), 10**9)
+
+
+check_cases(check, validate)

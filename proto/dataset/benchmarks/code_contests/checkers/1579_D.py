@@ -1,6 +1,6 @@
 """1579_D: an answer is a longest list of talks in which nobody exceeds their sociability."""
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -25,4 +25,12 @@ def check(case: Reader, answer: Answer) -> None:
     answer.forbid(overworked, "person {} has more talks than their sociability allows")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(1000):
+        size = test.integer("n", 2, 200_000)
+        limits = test.array("a_i", size, 0, 200_000)
+        test.add_to_total("n", size, 200_000)
+        test.add_to_total("a_i", sum(limits), 200_000)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1582_D: an answer has no zero, is orthogonal to the array, and its magnitudes add up to at most 1e9."""
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -16,4 +16,12 @@ def check(case: Reader, answer: Answer) -> None:
     answer.forbid(zeros, "element {} is 0")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(100):
+        size = test.integer("n", 2, 10**5)
+        values = test.array("a_i", size, -(10**4), 10**4)
+        test.require(0 not in values, "an a_i is 0")
+        test.add_to_total("n", size, 200_000)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1586_A: an answer lists the indices of a largest subset whose sum is composite."""
 
-from checker_prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_cases, require, require_legal
 
 # The statement allows 20,000. Trial division of a far larger sum would take too long.
 TOTAL_MAX = 10**7
@@ -24,4 +24,10 @@ def is_composite(number: int) -> bool:
     return number > 1 and any(number % divisor == 0 for divisor in range(2, int(number**0.5) + 1))
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(100):
+        values = test.array("a_i", test.integer("n", 3, 100), 1, 200)
+        test.require_distinct("the a_i", values)
+
+
+check_cases(check, validate)

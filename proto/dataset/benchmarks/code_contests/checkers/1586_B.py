@@ -2,7 +2,7 @@
 
 from bisect import bisect_right
 
-from checker_prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_cases, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -54,4 +54,13 @@ class Tree:
         return bisect_right(borders, self.ranks[target]) % len(borders)
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        size, restriction_count = test.row(n=(3, 10**5), m=(1, 10**5))
+        test.require_between("m", restriction_count, 1, size - 1)
+        for restriction in test.rows(restriction_count, a=(1, size), b=(1, size), c=(1, size)):
+            test.require_distinct("a, b and c", restriction)
+        test.add_to_total("n", size, 10**5)
+
+
+check_cases(check, validate)

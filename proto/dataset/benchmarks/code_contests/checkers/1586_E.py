@@ -3,7 +3,7 @@
 If there are no such paths, it is NO and the expected number of extra queries.
 """
 
-from checker_prelude import Answer, NoSolution, Reader, check_single_case, require
+from checker_prelude import Answer, Input, NoSolution, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -26,4 +26,16 @@ def check(case: Reader, answer: Answer) -> None:
     require(not odd_edges, "an edge has an odd weight")
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    size, edge_count = test.row(n=(2, 300_000), m=(1, 300_000))
+    edges = test.rows(edge_count, x=(1, size), y=(1, size))
+    test.require(all(x != y for x, y in edges), "an edge is a loop")
+    test.require_distinct("the edges", [frozenset(edge) for edge in edges])
+    test.require_connected(size, edges)
+
+    query_count = test.integer("q", 1, 300_000 // size)
+    for query in test.rows(query_count, a=(1, size), b=(1, size)):
+        test.require_distinct("a and b", query)
+
+
+check_single_case(check, validate)

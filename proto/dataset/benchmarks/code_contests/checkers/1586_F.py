@@ -1,6 +1,6 @@
 """1586_F: the output colors the edges with the fewest colors, so that no path of k edges has just one."""
 
-from checker_prelude import Answer, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_single_case, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -24,4 +24,9 @@ def check(case: Reader, answer: Answer) -> None:
     require(longest < forbidden_length, f"a path of length {longest} has only one color")
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    size, length = test.row(n=(3, 1000), k=(2, 999))
+    test.require_between("k", length, 2, size - 1)
+
+
+check_single_case(check, validate)

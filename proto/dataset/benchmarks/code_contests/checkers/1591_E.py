@@ -4,26 +4,25 @@ A test may have a million cases, which is too many for `check_cases`. So this ch
 each question, and examines only the disputed ones, whose answer differs from the expected one.
 """
 
-import sys
 from array import array
 
-from checker_prelude import ILLEGAL_TEST, Reader, WrongAnswer, open_test, require_legal
+from checker_prelude import ILLEGAL_TEST, Input, Reader, WrongAnswer, open_test, reject, require_legal
 
 # A longer number overflows anyway, and `int` would be slow for a very long one.
 NUMBER_LENGTH_MAX = 40
 
 
 def main() -> None:
-    test, output, expected = open_test()
+    test, output, expected = open_test(validate)
     numbers = read_numbers(test)
     answers = read_disputed_answers(output.tokens, expected.tokens)
     question_count, is_complete = check_all_cases(numbers, answers)
 
     # If the expected output has more or fewer answers than the input has questions, either number is fine.
     if any(answer is not None for answer in answers[question_count:]):
-        sys.exit("the output goes on after the last answer" if is_complete else ILLEGAL_TEST)
+        reject("the output goes on after the last answer" if is_complete else ILLEGAL_TEST, validate)
     if len(answers) != len(expected.tokens) and not (is_complete and len(answers) == question_count):
-        sys.exit("the output does not have one answer for each question")
+        reject("the output does not have one answer for each question", validate)
 
 
 def read_numbers(test: Reader) -> "array[int]":
@@ -31,7 +30,7 @@ def read_numbers(test: Reader) -> "array[int]":
     try:
         return array("i", (int(token[:NUMBER_LENGTH_MAX]) for token in test.tokens or [b"0"]))
     except (ValueError, OverflowError):
-        sys.exit(ILLEGAL_TEST)
+        reject(ILLEGAL_TEST, validate)
 
 
 def read_disputed_answers(tokens: "list[bytes]", expected_tokens: "list[bytes]") -> "list[int | None]":
@@ -42,7 +41,7 @@ def read_disputed_answers(tokens: "list[bytes]", expected_tokens: "list[bytes]")
     reader = Reader([b"0" if is_same else token for token, is_same in zip(tokens, matches)])
     answers = reader.integers(len(tokens))
     if reader.junk:
-        sys.exit("an answer is not a valid integer")
+        reject("an answer is not a valid integer", validate)
     return [None if is_same else answer for answer, is_same in zip(answers, matches)]
 
 
@@ -63,7 +62,7 @@ def check_all_cases(numbers: "array[int]", answers: "list[int | None]") -> "tupl
             try:
                 check_case(size, numbers[start + 2 : end], case_answers)
             except WrongAnswer as error:
-                sys.exit(f"case {number}: {error}")
+                reject(f"case {number}: {error}", validate)
         start = end
         asked += question_count
     return asked, True
@@ -123,6 +122,15 @@ def is_right(answer: int, frequency: int, minimum: int, rank: int, at_least: "li
     if length < rank:
         return answer == -1
     return frequency >= minimum and length - at_least[frequency] < rank <= length - at_least[frequency + 1]
+
+
+def validate(test: Input) -> None:
+    for _ in test.cases(10**6):
+        size, question_count = test.row(n=(1, 10**6), q=(1, 10**6))
+        test.array("a_i", size, 1, size)
+        parents = test.array("p_i", size - 1, 1, size)
+        test.require_connected(size, enumerate(parents, 2))
+        test.rows(question_count, v=(1, size), l=(1, size), k=(1, size))
 
 
 main()

@@ -1,6 +1,6 @@
 """1594_A: an answer is a range of at least two integers that add up to n."""
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -12,4 +12,9 @@ def check(case: Reader, answer: Answer) -> None:
     answer.forbid([end for end in (left, right) if abs(end) > 10**18], "{} is not between -10^18 and 10^18")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        test.integer("n", 1, 10**18)
+
+
+check_cases(check, validate)

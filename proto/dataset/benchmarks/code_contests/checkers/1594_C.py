@@ -1,6 +1,8 @@
 """1594_C: an answer is the fewest numbers such that no wrong letter's position is a common multiple."""
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
+
+LETTERS = b"abcdefghijklmnopqrstuvwxyz"
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -18,4 +20,13 @@ def check(case: Reader, answer: Answer) -> None:
     require(not wrong_positions, "a letter still differs from c after the operations")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        size_token, target = test.line(2)
+        size = test.parse("n", size_token, 3, 300_000)
+        test.require(len(target) == 1 and target in LETTERS, "c is not a lowercase letter")
+        test.word("s", LETTERS, size, size)
+        test.add_to_total("n", size, 300_000)
+
+
+check_cases(check, validate)

@@ -2,7 +2,7 @@
 
 from itertools import zip_longest
 
-from checker_prelude import Answer, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_single_case, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -30,4 +30,10 @@ def add(first: str, second: str) -> str:
     return str(carry) + "".join(reversed(digits))
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    test.word("s", b"123456789", 2, 500_000)
+    total = test.word("x", b"123456789", 1, 200_000)
+    test.require(total != b"1", "x is 1, but must be at least 2")
+
+
+check_single_case(check, validate)

@@ -1,6 +1,6 @@
 """1599_A: the output places every weight once, so that after each step the given side is heavier."""
 
-from checker_prelude import Answer, NoSolution, Reader, check_single_case, require
+from checker_prelude import Answer, Input, NoSolution, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -23,4 +23,10 @@ def check(case: Reader, answer: Answer) -> None:
     answer.forbid(wrong_steps, "the given side is not heavier after step {}")
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    size = test.integer("N", 1, 200_000)
+    test.require_distinct("the A_i", test.array("A_i", size, 1, 10**9))
+    test.word("S", b"LR", size, size)
+
+
+check_single_case(check, validate)

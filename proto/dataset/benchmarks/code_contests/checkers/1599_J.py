@@ -1,6 +1,6 @@
 """1599_J: the output is an array in which each given number is the sum of two elements, or NO."""
 
-from checker_prelude import Answer, NoSolution, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Input, NoSolution, Reader, check_single_case, require, require_legal
 
 # The statement allows 1,000. Trying all pairs of a far longer array would take too long.
 SIZE_MAX = 3000
@@ -22,4 +22,8 @@ def check(case: Reader, answer: Answer) -> None:
     require(not missing, f"no two elements add up to {min(missing, default=0)}")
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    test.array("B_i", test.integer("N", 2, 1000), 1, 10**6)
+
+
+check_single_case(check, validate)

@@ -2,7 +2,7 @@
 
 from itertools import combinations
 
-from checker_prelude import Answer, NoSolution, Reader, check_single_case, require
+from checker_prelude import Answer, Input, NoSolution, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -19,4 +19,11 @@ def check(case: Reader, answer: Answer) -> None:
     require(all(are_friends) or not any(are_friends), "some of the five are friends, and some are not")
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    size, friendship_count = test.row(N=(5, 200_000), M=(0, 200_000))
+    friendships = test.rows(friendship_count, U=(1, size), V=(1, size))
+    test.require(all(u != v for u, v in friendships), "U equals V")
+    test.require_distinct("the friendships", [frozenset(pair) for pair in friendships])
+
+
+check_single_case(check, validate)

@@ -1,6 +1,6 @@
 """1601_B: the output is the depths that a shortest series of jumps to the ground reaches, or -1."""
 
-from checker_prelude import Answer, NoSolution, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Input, NoSolution, Reader, check_single_case, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -22,4 +22,12 @@ def check(case: Reader, answer: Answer) -> None:
     require(targets[-1:] == [0], "the last jump does not reach the ground")
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    bottom = test.integer("n", 1, 300_000)
+    for depth, token in enumerate(test.line(bottom), 1):
+        test.parse(f"a_{depth}", token, 0, depth)
+    for depth, token in enumerate(test.line(bottom), 1):
+        test.parse(f"b_{depth}", token, 0, bottom - depth)
+
+
+check_single_case(check, validate)

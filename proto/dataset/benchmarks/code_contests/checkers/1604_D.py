@@ -1,6 +1,6 @@
 """1604_D: an answer is an n from 1 to 2e18 for which n mod x equals y mod n."""
 
-from checker_prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_cases, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -12,4 +12,10 @@ def check(case: Reader, answer: Answer) -> None:
     require(n % x == y % n, "n mod x differs from y mod n")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**5):
+        x, y = test.row(x=(2, 10**9), y=(2, 10**9))
+        test.require(x % 2 == 0 and y % 2 == 0, "x or y is odd")
+
+
+check_cases(check, validate)

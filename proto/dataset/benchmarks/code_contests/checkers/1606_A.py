@@ -4,7 +4,7 @@ For a string of a and b, that holds exactly if both ends are the same letter. Mo
 letters too. The two conditions differ there, and right programs use either, so either is enough.
 """
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -20,4 +20,9 @@ def check(case: Reader, answer: Answer) -> None:
     require(is_balanced, "ab and ba do not occur equally often")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(1000):
+        test.word("s", b"ab", 1, 100)
+
+
+check_cases(check, validate)

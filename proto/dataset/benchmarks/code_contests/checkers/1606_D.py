@@ -3,7 +3,7 @@
 Left of the cut, every red cell exceeds every blue one. Right of it, every blue cell exceeds every red one.
 """
 
-from checker_prelude import Answer, NoSolution, Reader, check_cases, require
+from checker_prelude import Answer, Input, NoSolution, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -27,4 +27,12 @@ def check(case: Reader, answer: Answer) -> None:
     require(min(right["b"]) > max(right["r"]), "a blue cell on the right does not exceed every red one")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(1000):
+        height, width = test.row(n=(2, 500_000), m=(2, 500_000))
+        test.add_to_total("n * m", height * width, 10**6)
+        for _ in range(height):
+            test.array("a_ij", width, 1, 10**6)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1607_E: an answer is a cell from which the robot executes the most commands before it falls."""
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 MOVES = {"L": (0, -1), "R": (0, 1), "U": (-1, 0), "D": (1, 0)}
 
@@ -23,4 +23,11 @@ def check(case: Reader, answer: Answer) -> None:
     answer.maximize(executed, "the number of executed commands")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        test.row(n=(1, 10**6), m=(1, 10**6))
+        commands = test.word("s", b"LRDU", 1, 10**6)
+        test.add_to_total("the lengths of s", len(commands), 10**6)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1607_F: an answer is a cell from which the robot makes the most moves, and the number of those moves."""
 
-from checker_prelude import Answer, Reader, check_cases, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_cases, require, require_legal
 
 # Marks the cells that end a walk: those around the board, and those already visited.
 STOP = ord(" ")
@@ -36,4 +36,11 @@ def count_moves(lines: "list[bytes]", row: int, column: int) -> int:
     return moves
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        height, width = test.row(n=(1, 2000), m=(1, 2000))
+        for _ in range(height):
+            test.word("a row", b"LRDU", width, width)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1607_G: an answer is the smallest balance, and portions of m grams from each dish that achieve it."""
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -26,4 +26,12 @@ def check(case: Reader, answer: Answer) -> None:
     require(balance == claimed_balance, f"the portions leave a balance of {balance}, not {claimed_balance}")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        size, grams = test.row(n=(1, 200_000), m=(0, 10**6))
+        for fish, meat in test.rows(size, a=(0, 10**6), b=(0, 10**6)):
+            test.require(grams <= fish + meat, "m exceeds a + b")
+        test.add_to_total("n", size, 200_000)
+
+
+check_cases(check, validate)

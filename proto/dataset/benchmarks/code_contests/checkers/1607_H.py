@@ -2,7 +2,7 @@
 
 from itertools import groupby
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -28,4 +28,12 @@ def check(case: Reader, answer: Answer) -> None:
     require(variety == claimed_variety, f"the portions leave a variety of {variety}, not {claimed_variety}")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        size = test.integer("n", 1, 200_000)
+        for fish, meat, grams in test.rows(size, a=(0, 10**6), b=(0, 10**6), m=(0, 2 * 10**6)):
+            test.require(grams <= fish + meat, "m exceeds a + b")
+        test.add_to_total("n", size, 200_000)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1608_A: an answer is n increasing numbers from 1 to 1e9, of which none divides the next."""
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -13,4 +13,9 @@ def check(case: Reader, answer: Answer) -> None:
         require(value % previous != 0, f"{value} is divisible by the element before it")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(100):
+        test.add_to_total("n", test.integer("n", 1, 1000), 10**4)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1608_B: an answer is a permutation with exactly a local maximums and b local minimums, or -1."""
 
-from checker_prelude import Answer, NoSolution, Reader, check_cases, is_permutation, require
+from checker_prelude import Answer, Input, NoSolution, Reader, check_cases, is_permutation, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -18,4 +18,11 @@ def check(case: Reader, answer: Answer) -> None:
     require(valleys == wanted_valleys, f"the number of local minimums is {valleys}, not {wanted_valleys}")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        size, peaks, valleys = test.row(n=(2, 10**5), a=(0, 10**5), b=(0, 10**5))
+        test.require(max(peaks, valleys) <= size, "a or b exceeds n")
+        test.add_to_total("n", size, 10**5)
+
+
+check_cases(check, validate)

@@ -3,7 +3,7 @@
 If a generated test repeats a value, its copies count as different elements.
 """
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -26,4 +26,11 @@ def check(case: Reader, answer: Answer) -> None:
     answer.forbid(wrong_pairs, "the remainder of pair {} appears in the sequence")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        size = test.integer("n", 2, 200_000)
+        test.require_distinct("the a_i", test.array("a_i", size, 1, 10**6))
+        test.add_to_total("n", size, 200_000)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1615_D: an answer gives every edge a value, keeps the known ones and fits each elf's parity, or is NO."""
 
-from checker_prelude import Answer, NoSolution, Reader, check_cases, require
+from checker_prelude import Answer, Input, NoSolution, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -51,4 +51,15 @@ def find_parities(edges: "list[tuple[int, int, int]]") -> "dict[int, int]":
     return parities
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(20_000):
+        size, elf_count = test.row(n=(2, 200_000), m=(1, 200_000))
+        test.add_to_total("n", size, 200_000)
+        test.add_to_total("m", elf_count, 200_000)
+        edges = test.rows(size - 1, x=(1, size), y=(1, size), v=(-1, 2**30 - 1))
+        test.require_connected(size, edges)
+        for elf in test.rows(elf_count, a=(1, size), b=(1, size), p=(0, 1)):
+            test.require_distinct("a and b", elf[:2])
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1615_G: the output replaces the zeros so that the most different values have an equal neighbor."""
 
-from checker_prelude import Answer, Reader, check_single_case, require
+from checker_prelude import Answer, Input, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -18,4 +18,9 @@ def check(case: Reader, answer: Answer) -> None:
     answer.maximize(len(paired_values), "the array's value")
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    size = test.integer("n", 2, 300_000)
+    test.array("a_i", size, 0, min(size, 600))
+
+
+check_single_case(check, validate)

@@ -1,6 +1,6 @@
 """1615_H: the output is scores that satisfy every requirement, with the smallest total change."""
 
-from checker_prelude import Answer, Reader, check_single_case, require
+from checker_prelude import Answer, Input, Reader, check_single_case, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -22,4 +22,11 @@ def check(case: Reader, answer: Answer) -> None:
     answer.forbid(broken, "the scores break requirement {}")
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    size, requirement_count = test.row(n=(2, 1000), m=(1, 1000))
+    test.array("a_i", size, 1, 10**9)
+    for requirement in test.rows(requirement_count, u=(1, size), v=(1, size)):
+        test.require_distinct("u and v", requirement)
+
+
+check_single_case(check, validate)

@@ -2,7 +2,7 @@
 
 from math import gcd
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -15,4 +15,9 @@ def check(case: Reader, answer: Answer) -> None:
     require(gcd(a, b) == c, "c is not the greatest common divisor of a and b")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**5):
+        test.integer("n", 10, 10**9)
+
+
+check_cases(check, validate)

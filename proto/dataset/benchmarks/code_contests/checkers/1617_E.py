@@ -1,6 +1,6 @@
 """1617_E: the output is two chocolates that are the most exchanges apart, and the number of exchanges."""
 
-from checker_prelude import Answer, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_single_case, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -29,4 +29,9 @@ def count_exchanges(first: int, second: int) -> int:
     return exchanges
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    size = test.integer("n", 2, 200_000)
+    test.require_distinct("the a_i", test.array("a_i", size, 0, 10**9))
+
+
+check_single_case(check, validate)

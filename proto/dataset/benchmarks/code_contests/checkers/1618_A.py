@@ -1,6 +1,6 @@
 """1618_A: an answer is three positive numbers, in any order, whose seven subset sums are the given ones."""
 
-from checker_prelude import Answer, Reader, check_cases
+from checker_prelude import Answer, Input, Reader, check_cases
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -14,4 +14,12 @@ def check(case: Reader, answer: Answer) -> None:
     answer.forbid([value for value in (a, b, c) if value < 1], "{} is not positive")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(5000):
+        sums = test.array("b_i", 7, 1, 10**9)
+        test.require(sums == sorted(sums), "the b_i are not sorted")
+        a, b, c = sums[0], sums[1], sums[6] - sums[0] - sums[1]
+        test.require(sums == sorted((a, b, c, a + b, a + c, b + c, a + b + c)), "no array has the sums b_i")
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1618_B: an answer is a word of n letters whose bigrams, without one of them, are the given ones."""
 
-from checker_prelude import Answer, Reader, check_cases, require
+from checker_prelude import Answer, Input, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -18,4 +18,13 @@ def check(case: Reader, answer: Answer) -> None:
     require(all(given in bigrams for given in given_bigrams), "the word's bigrams do not fit the given ones")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(2000):
+        bigrams = test.line(test.integer("n", 3, 100) - 2)
+        test.require_letters("a bigram", b"".join(bigrams), b"ab")
+        test.require(all(len(bigram) == 2 for bigram in bigrams), "a bigram does not have two letters")
+        gap_count = sum(first[1] != second[0] for first, second in zip(bigrams, bigrams[1:]))
+        test.require(gap_count <= 1, "no word has these bigrams")
+
+
+check_cases(check, validate)

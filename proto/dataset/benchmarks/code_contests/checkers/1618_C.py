@@ -1,6 +1,6 @@
 """1618_C: an answer is a number that divides exactly one of any two adjacent elements, or 0."""
 
-from checker_prelude import Answer, NoSolution, Reader, check_cases, require
+from checker_prelude import Answer, Input, NoSolution, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -17,4 +17,9 @@ def check(case: Reader, answer: Answer) -> None:
     require(alternates, "two adjacent elements have the same color")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(1000):
+        test.array("a_i", test.integer("n", 2, 100), 1, 10**18)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1619_F: an answer seats all players evenly in each game, and shares the larger tables evenly among them."""
 
-from checker_prelude import Answer, Reader, check_cases, is_permutation, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_cases, is_permutation, require, require_legal
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -25,4 +25,11 @@ def check(case: Reader, answer: Answer) -> None:
     require(is_fair, "two players' numbers of games at a large table differ by more than 1")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        size, table_count, game_count = test.row(n=(2, 200_000), m=(1, 10**5), k=(1, 10**5))
+        test.require_between("m", table_count, 1, size // 2)
+        test.add_to_total("n * k", size * game_count, 200_000)
+
+
+check_cases(check, validate)

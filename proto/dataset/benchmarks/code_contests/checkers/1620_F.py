@@ -3,7 +3,7 @@
 That graph is bipartite exactly if no three elements form a decreasing subsequence.
 """
 
-from checker_prelude import Answer, NoSolution, Reader, check_cases, require
+from checker_prelude import Answer, Input, NoSolution, Reader, check_cases, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -26,4 +26,10 @@ def check(case: Reader, answer: Answer) -> None:
             largest_inverted = value
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(200_000):
+        size = test.integer("n", 1, 10**6)
+        test.require_distinct("the p_i", test.array("p_i", size, 1, size))
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1622_B: an answer is a permutation that rates liked songs above disliked ones, with the smallest change."""
 
-from checker_prelude import Answer, Reader, check_cases, is_permutation, require
+from checker_prelude import Answer, Input, Reader, check_cases, is_permutation, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -19,4 +19,12 @@ def check(case: Reader, answer: Answer) -> None:
         require(min(liked) > max(disliked), "a disliked song is rated above a liked one")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        size = test.integer("n", 1, 200_000)
+        test.require_distinct("the p_i", test.array("p_i", size, 1, size))
+        test.word("s", b"01", size, size)
+        test.add_to_total("n", size, 200_000)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1622_E: an answer is a permutation of the points that puts the results farthest from the expectations."""
 
-from checker_prelude import Answer, Reader, check_cases, is_permutation, require
+from checker_prelude import Answer, Input, Reader, check_cases, is_permutation, require
 
 
 def check(case: Reader, answer: Answer) -> None:
@@ -18,4 +18,13 @@ def check(case: Reader, answer: Answer) -> None:
     answer.maximize(surprise, "the surprise value")
 
 
-check_cases(check)
+def validate(test: Input) -> None:
+    for _ in test.cases(10**4):
+        student_count, question_count = test.row(n=(1, 10), m=(1, 10**4))
+        test.array("x_i", student_count, 0, question_count * (question_count + 1) // 2)
+        for _ in range(student_count):
+            test.word("s_i", b"01", question_count, question_count)
+        test.add_to_total("m", question_count, 10**4)
+
+
+check_cases(check, validate)

@@ -1,6 +1,6 @@
 """1622_F: the output is a largest subset of 1 to n whose factorials multiply to a square."""
 
-from checker_prelude import Answer, Reader, check_single_case, require, require_legal
+from checker_prelude import Answer, Input, Reader, check_single_case, require, require_legal
 
 # The statement allows a million. Sieving far more numbers would take too long.
 LIMIT_MAX = 2 * 10**6
@@ -38,4 +38,8 @@ def find_primes(limit: int) -> "list[int]":
     return [number for number in range(2, limit + 1) if not is_composite[number]]
 
 
-check_single_case(check)
+def validate(test: Input) -> None:
+    test.integer("n", 1, 10**6)
+
+
+check_single_case(check, validate)
