@@ -326,6 +326,9 @@ impl<W: Write> RunConsole<W> {
         let texts = self.texts;
         let pass_at_1 = format!("{:.2}", figures.pass_at_1());
         self.fill(texts.pass_at_1, &[&pass_at_1, &figures.passed, &figures.total]);
+        if let Some(line) = texts.official_score(figures.suites.as_ref()) {
+            self.line(&line);
+        }
         if let Some(range) = figures.score_range() {
             self.warning(&texts.score_range(&range, figures.problems), MessageKind::Routine);
         }

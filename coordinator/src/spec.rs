@@ -13,6 +13,7 @@ pub mod endpoints;
 #[cfg(feature = "local")]
 pub mod environment;
 pub mod estimate;
+pub mod former_judging;
 pub mod given;
 pub mod inputs;
 mod kept_flags;

@@ -35,10 +35,10 @@ pub enum Comparator {
     /// The SandboxFusion rule. Only a worker's judging service uses it. The parser does not accept its name, so a run
     /// cannot select it.
     SandboxFusion,
-    /// The rule of rewards, which a run cannot select either. Compares whitespace-separated tokens. Case counts, except
-    /// in answers such as yes and no, and so do leading zeros.
+    /// Compares whitespace-separated tokens. Case counts, except in answers such as yes and no, and so do leading zeros.
     Strict {
-        /// Whether the problem's answers are real numbers, which match within an absolute tolerance of 1e-5.
+        /// Whether the problem's answers are real numbers, which match within an absolute tolerance of 1e-5. The judge
+        /// also sets this if a test expects such a number.
         has_fractions: bool,
     },
     /// Accepts any output. Only a worker's judging service uses it.
@@ -86,6 +86,9 @@ pub enum Comparator {
 }
 
 impl Comparator {
+    /// The comparator that is called `strict`.
+    pub const STRICT: Self = Self::Strict { has_fractions: false };
+
     /// Returns the digest of the checker's or interactor's source, or of a package's rules.
     pub fn checker(self) -> Option<Digest> {
         match self {
@@ -165,7 +168,7 @@ impl Comparator {
 /// The error for an unknown comparator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "no comparator is called `{0}`: expected `code-contests`, `tokens`, `lines`, `exact`, \
+    "no comparator is called `{0}`: expected `code-contests`, `strict`, `tokens`, `lines`, `exact`, \
      `float`, `float:abs=1e-6,rel=1e-6`, `unordered-lines`, `livecodebench`, `checker:FILE` or `interactor:FILE`"
 )]
 pub struct UnknownComparator(pub String);
@@ -230,6 +233,7 @@ impl FromStr for Comparator {
 
         match text {
             "code-contests" => Ok(Self::CodeContests),
+            "strict" => Ok(Self::STRICT),
             "tokens" => Ok(Self::Tokens),
             "lines" => Ok(Self::Lines),
             "exact" => Ok(Self::Exact),
@@ -318,6 +322,7 @@ mod tests {
         let float = Comparator::Float { abs: 1e-9, rel: 0.0 };
         for comparator in [
             Comparator::CodeContests,
+            Comparator::STRICT,
             Comparator::Tokens,
             Comparator::Lines,
             Comparator::Exact,

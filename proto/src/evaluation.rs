@@ -120,6 +120,9 @@ pub struct CaseResult {
     /// failed. It is a short, untrusted noun phrase, such as "an object of class `Money`".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uncopied: Option<String>,
+    /// Whether the test passed only by the problem's [statement rule](crate::work::StatementRule).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_unofficial: bool,
 }
 
 impl CaseResult {
@@ -139,6 +142,7 @@ impl CaseResult {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         }
     }
 
@@ -293,6 +297,11 @@ impl EvaluationReport {
         self.cases.iter().find(|case| case.verdict != Verdict::Accepted)
     }
 
+    /// Whether the program has passed, and would also have passed without the problem's statement rule.
+    pub fn passes_officially(&self) -> bool {
+        self.verdict() == Verdict::Accepted && !self.cases.iter().any(|case| case.is_unofficial)
+    }
+
     /// Whether a checker's score was counted as a wrong answer, because the problem has no points.
     pub fn has_unused_score(&self) -> bool {
         self.points.is_none() && self.cases.iter().any(|case| case.score() > Some(0.0))
@@ -341,6 +350,7 @@ mod tests {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         };
         let report = EvaluationReport {
             cases: (0..).zip(verdicts).map(result).collect(),

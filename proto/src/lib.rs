@@ -69,7 +69,8 @@ pub use task::{Harness, TaskType, TestSeparation};
 pub use verdict::Verdict;
 pub use wire::WireError;
 pub use work::{
-    EvaluateWork, Execution, Failure, FailureClass, GenerateWork, PromptSet, Role, StartMode, Work,
+    EvaluateWork, Execution, Failure, FailureClass, GenerateWork, PromptSet, Role, StartMode, StatementRule,
+    Work,
 };
 
 /// Whether a value is its type's default. Used with `skip_serializing_if` to omit such fields from stored data.

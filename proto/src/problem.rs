@@ -52,6 +52,18 @@ pub struct TestSet {
 }
 
 impl TestSet {
+    /// Whether an expected output contains a number with a decimal point or a negative exponent.
+    pub fn expects_fractions(&self) -> bool {
+        let outputs = self.cases.iter().map(|case| &case.expected);
+        let mut words = outputs.flat_map(|output| output.split(u8::is_ascii_whitespace));
+
+        words.any(|word| {
+            let looks_fractional =
+                word.contains(&b'.') || word.windows(2).any(|pair| pair.eq_ignore_ascii_case(b"e-"));
+            looks_fractional && str::from_utf8(word).is_ok_and(|text| text.parse::<f64>().is_ok())
+        })
+    }
+
     /// Returns the set's approximate size in memory.
     pub fn memory_bytes(&self) -> usize {
         let case_bytes = |case: &Case| size_of::<Case>() + case.input.len() + case.expected.len();

@@ -50,6 +50,9 @@ pub struct ProblemSpec {
     /// The problem's own checker or interactor, which overrides the run's comparator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub comparator: Option<Comparator>,
+    /// Judges the outputs that the official comparator rejects. See [`crate::StatementRule`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub statement_rule: Option<Comparator>,
     /// Whether the problem is interactive but has no interactor. If so, a failed test is meaningless.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_interactor: bool,

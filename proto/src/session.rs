@@ -370,6 +370,16 @@ impl SessionSettings {
         self.external.is_some() || (self.method.has_rounds() && self.max_rounds > 1 && !only_reads)
     }
 
+    /// Whether a session may run the problem's public tests.
+    pub fn runs_public_tests(&self) -> bool {
+        let in_rounds = match self.tester {
+            TesterMode::Public | TesterMode::PublicAndCases => true,
+            TesterMode::Cases | TesterMode::Review => false,
+        };
+
+        self.runs_tests() && (in_rounds || self.final_choice != FinalChoice::Last || self.external.is_some())
+    }
+
     /// The name of the built-in or external method.
     pub fn method_name(&self) -> &str {
         match &self.external {

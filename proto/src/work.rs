@@ -12,6 +12,7 @@ use crate::ids::JobId;
 use crate::language::Language;
 use crate::limits::Limits;
 use crate::names::UnknownName;
+use crate::problem::Tier;
 use crate::run::ProblemParts;
 use crate::run::judging::CaseRules;
 use crate::session::{SessionEvent, SessionSettings};
@@ -78,6 +79,8 @@ pub struct GenerateWork {
     pub earlier_replies: Option<Digest>,
     /// Whether the problem's package has the entry point, and calls the answer's functions.
     pub has_driver: bool,
+    /// Whether a [`StatementRule`] judges the problem's public tests.
+    pub has_statement_rule: bool,
     /// The problem's time limit to mention in the prompt, in milliseconds.
     pub time_limit_ms: Option<u64>,
     /// The problem's memory limit to mention in the prompt, in bytes.
@@ -182,6 +185,15 @@ impl Default for Execution {
     }
 }
 
+/// What a problem's statement accepts beyond its official comparison, such as other right answers or a rounding error.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct StatementRule {
+    /// A built-in comparator or a Python checker.
+    pub comparator: Comparator,
+    /// Whether it applies only to public tests. Between rounds, the other tests are a model's own, and may be invalid.
+    pub is_for_public_only: bool,
+}
+
 /// A program to run against a test set.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EvaluateWork {
@@ -195,6 +207,8 @@ pub struct EvaluateWork {
     pub limits: Limits,
     /// The comparator for outputs.
     pub comparator: Comparator,
+    /// Judges the outputs that `comparator` rejects. That comparator has no checker then.
+    pub statement_rule: Option<StatementRule>,
     /// When a test case fails, and when failures end the evaluation.
     pub case_rules: CaseRules,
     /// The total number of characters to keep from the beginning and end of the output.
@@ -223,6 +237,18 @@ impl EvaluateWork {
         } else {
             self.output_chars
         }
+    }
+
+    /// Returns the comparator that has the last word. Only that one can have a checker.
+    pub fn final_comparator(&self) -> Comparator {
+        self.statement_rule
+            .map_or(self.comparator, |rule| rule.comparator)
+    }
+
+    /// Returns the comparator of the statement rule, if that applies to the tests of `tier`.
+    pub fn statement_rule_for(&self, tier: Tier) -> Option<Comparator> {
+        let rule = self.statement_rule?;
+        (!rule.is_for_public_only || tier == Tier::Public).then_some(rule.comparator)
     }
 
     /// Whether the program communicates with an interactor.

@@ -1,7 +1,7 @@
 """Judges published answers to CodeContests by the official comparison and with our checkers.
 
 It prints the counts for each problem that has a checker, and saves every program whose verdicts differ. It fails if
-the checkers reject a program that passes officially. A problem without hidden tests is judged on its examples.
+the score `official` differs from a judging without checkers. A problem without hidden tests is judged on its examples.
 
 The statements and most answers come from ShuyinOuyang/LLM-is-a-box-of-chocolate at 23d9172. Most hidden
 tests, and further answers, come from zaiyichen0411/MapCoder-Reproduction at 52084c7.
@@ -75,9 +75,9 @@ class Corpus:
         return {"name": name, "description": statement, "private_tests": self.tests.get(name, examples)}
 
 
-def judge(coordinator: Path, directory: Path, benchmark: str) -> list[dict]:
+def judge(coordinator: Path, directory: Path, *flags: str) -> list[dict]:
     files = ["--problems", "problems.json", "--samples", "samples.json", "--files", "summary"]
-    command = [coordinator, "evaluate", "--benchmark", benchmark, *files, "--stop-on-first-failure", "--quiet"]
+    command = [coordinator, "evaluate", *files, *flags, "--stop-on-first-failure", "--quiet"]
     subprocess.run(command, cwd=directory, check=True, stdout=subprocess.DEVNULL)
     return json.loads((directory / "baseline_results.json").read_text())["results"]
 
@@ -96,16 +96,16 @@ def main() -> None:
     corpus.add_mapcoder(arguments.mapcoder)
     corpus.add_whole_rows(arguments.shared / "data/code_contests/test.jsonl")
 
-    checkers = ROOT / "proto/dataset/benchmarks/code_contests/checkers.toml"
-    names = list(tomllib.loads(checkers.read_text())["problems"])
+    listed = tomllib.loads((ROOT / "proto/dataset/benchmarks/code_contests/faulty.toml").read_text())["problems"]
+    names = [name for name, fault in listed.items() if "rule" in fault]
     samples = [{"task_id": name, field: text} for name in names for field, text in sorted(corpus.answers[name])]
 
     directory = arguments.output
     directory.mkdir(parents=True, exist_ok=True)
     (directory / "problems.json").write_text(json.dumps([corpus.row_of(name) for name in names]))
     (directory / "samples.json").write_text(json.dumps(samples))
-    official = judge(arguments.coordinator.resolve(), directory, "code_contests")
-    checked = judge(arguments.coordinator.resolve(), directory, "code_contests:checked")
+    official = judge(arguments.coordinator.resolve(), directory, "--comparator", "code-contests")
+    checked = judge(arguments.coordinator.resolve(), directory)
 
     print("| problem | tests | answers | pass officially | pass with checkers |\n|---|---|---|---|---|")
     for name in names:
@@ -113,14 +113,14 @@ def main() -> None:
         passes = [sum(one["passed"] for one in run if one["source_id"] == name) for run in (official, checked)]
         print(f"| {name} | {tests} | {len(corpus.answers[name])} | {passes[0]} | {passes[1]} |")
 
-    lost = 0
+    differing = 0
     for before, after in zip(official, checked):
         if before["passed"] != after["passed"]:
             number = after["source_id"].partition(".")[0]
             (directory / f"{number}-{after['sample']}.py").write_text(after["code"])
-            lost += before["passed"]
-    if lost:
-        sys.exit(f"the checkers reject {lost} programs that pass officially")
+        differing += before["passed"] != after["passed_official"]
+    if differing:
+        sys.exit(f"the score `official` is wrong for {differing} programs")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 //! Tests runs whose problems have their own checkers and interactors.
 
-mod code_contests;
+mod built_in;
 
 use std::fs;
 

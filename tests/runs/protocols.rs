@@ -5,6 +5,7 @@ mod authors;
 mod earlier;
 mod infilling;
 mod own_files;
+mod recognised_rows;
 mod servers;
 mod several_answers;
 mod small_runs;

@@ -117,6 +117,7 @@ fn problem(position: u32, is_tested: bool) -> ProblemSpec {
         recording: None,
         given: None,
         comparator: None,
+        statement_rule: None,
         lacks_interactor: false,
         parts: None,
         points_max: None,

@@ -235,6 +235,7 @@ impl Fixture {
             recording: None,
             given: None,
             comparator: None,
+            statement_rule: None,
             lacks_interactor: false,
             parts: None,
             points_max: None,
@@ -305,6 +306,7 @@ impl Fixture {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         };
         EvaluationReport {
             reused: false,

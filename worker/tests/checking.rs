@@ -51,6 +51,7 @@ async fn judged(pool: &SandboxPool, program: &str, checker: &str, cases: &[(&str
                 program: Digest::compute(checker.as_bytes()),
             },
             case_rules: CaseRules::default(),
+            statement_rule: None,
             output_chars: 200,
             full_output: false,
             task: TaskType::Stdio,

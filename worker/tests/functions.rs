@@ -73,6 +73,7 @@ fn evaluation(program: &str, entry_point: &str, cases: &[&str]) -> LoadedEvaluat
                 ignore_exit_status: true,
                 ..CaseRules::default()
             },
+            statement_rule: None,
             output_chars: OUTPUT_CHARS,
             full_output: false,
             task: TaskType::function(entry_point),

@@ -58,6 +58,7 @@ impl SessionPort for MemoryPort {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         };
         let n = u32::try_from(tests.cases.cases.len()).unwrap();
         Ok(EvaluationReport {
@@ -89,6 +90,7 @@ fn problems() -> Vec<(String, Option<String>)> {
 fn task(statement: &str) -> SessionTask {
     SessionTask {
         has_driver: false,
+        has_statement_rule: false,
         parts: None,
         task_type: roundhouse_proto::TaskType::Stdio,
         statement: statement.to_owned(),

@@ -194,6 +194,7 @@ fn report() -> EvaluationReport {
         assessment: None,
         call: None,
         uncopied: None,
+        is_unofficial: false,
     };
     EvaluationReport {
         cases: vec![case],

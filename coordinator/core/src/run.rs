@@ -12,7 +12,7 @@ use std::num::NonZeroU32;
 
 use roundhouse_proto::check::AnsweringModel;
 use roundhouse_proto::names::UnknownName;
-use roundhouse_proto::run::benchmark::BenchmarkRules;
+use roundhouse_proto::run::benchmark::{BenchmarkRules, NamedScores, OFFICIAL_SCORE, ProtocolDeparture};
 use roundhouse_proto::run::category::ProblemCategory;
 use roundhouse_proto::run::judging::limits_of;
 use roundhouse_proto::{
@@ -73,17 +73,51 @@ impl RunSpec {
         self.categories.get(&row).cloned().unwrap_or_default()
     }
 
-    /// The comparator for a problem's own tests.
+    /// The comparator that has the last word on a problem's own tests.
     pub fn comparator_of(&self, problem: &ProblemSpec) -> Comparator {
-        self.evaluation.comparator_of(problem)
+        problem
+            .statement_rule
+            .unwrap_or(self.evaluation.comparator_of(problem))
     }
 
     /// The comparators of the run and of its problems.
     pub fn comparators(&self) -> impl Iterator<Item = Comparator> {
-        let problem_comparators = self.problems.iter().filter_map(|problem| problem.comparator);
+        let problem_comparators = self
+            .problems
+            .iter()
+            .flat_map(|problem| [problem.comparator, problem.statement_rule])
+            .flatten();
         [self.evaluation.comparator, self.session.comparator]
             .into_iter()
             .chain(problem_comparators)
+    }
+
+    /// Returns the scores beside Pass@1. The official one is unknown if a checker has replaced the official comparison.
+    pub fn named_scores(&self) -> NamedScores {
+        let tiers = self.data_set.benchmark.scores.clone();
+        let has_rules = self
+            .problems
+            .iter()
+            .any(|problem| problem.statement_rule.is_some());
+        let is_replaced = self.problems.iter().any(|problem| problem.comparator.is_some());
+
+        NamedScores {
+            has_official: has_rules && !is_replaced && !tiers.contains_key(OFFICIAL_SCORE),
+            tiers,
+        }
+    }
+
+    /// Removes the statement rules, which makes their problems faulty again.
+    pub fn drop_statement_rules(&mut self) {
+        for problem in &mut self.problems {
+            problem.statement_rule = None;
+        }
+
+        let rules = &mut self.data_set.benchmark;
+        rules.faulty.append(&mut rules.mended);
+        if let Some(departures) = &mut rules.departures {
+            departures.retain(|departure| departure.setting != ProtocolDeparture::ROUND_CHECKERS);
+        }
     }
 
     /// Returns the problems that cannot be judged, keyed by position. These are the problems that the benchmark or a

@@ -28,7 +28,6 @@ mod rounds;
 pub mod run_pair;
 pub mod saved_figures;
 pub mod score_table;
-mod several_answers;
 pub(crate) mod shared_samples;
 mod suites;
 pub(crate) mod summary;

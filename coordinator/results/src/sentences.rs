@@ -190,6 +190,7 @@ words! {
         judgeable "  - 可判题目通过率: {}% ({}/{})" "  - Pass rate of judgeable problems: {}% ({}/{})",
         /// The line for one named score. Also used in REPORT.txt.
         named_score "  - 分数 {}: {}% ({}/{})" "  - Score {}: {}% ({}/{})",
+        official_score "  - 官方评测: {}% ({}/{}), 可与已发表的得分比较" "  - Official judge: {}% ({}/{}), comparable with published scores",
         base_and_plus "  - 基础测试: {}% ({}/{}), 加上扩展测试: {}% ({}/{})" "  - Base tests: {}% ({}/{}), with the added tests: {}% ({}/{})",
         harness_idioms "  - 已通过、但写法可能被基准的官方评测判错的程序: {} ({}); 不计这些程序: {}% ({}/{})" "  - Passing programs that the benchmark's own harness may fail: {} ({}); without them: {}% ({}/{})",
         /// The line that counts the problems whose tests run in the program's process. Also used in REPORT.txt.
@@ -287,7 +288,14 @@ impl Texts {
         )
     }
 
-    /// Formats one line per named score. The `base` and `plus` scores share a line.
+    /// Formats the line that follows Pass@1, if the run has the official judge's score beside it.
+    pub fn official_score(&self, suites: Option<&SuiteScores>) -> Option<String> {
+        let score = suites?.values().find(|score| score.by_official_judge)?;
+        let rate = format!("{:.2}", score.rate);
+        Some(fill(self.official_score, &[&rate, &score.passed, &score.total]))
+    }
+
+    /// Formats one line per named score of the benchmark. The `base` and `plus` scores share a line.
     pub fn suites(&self, suites: Option<&SuiteScores>) -> Vec<String> {
         let Some(suites) = suites else {
             return Vec::new();
@@ -318,7 +326,8 @@ impl Texts {
                 &[&name, &rate(suite), &suite.passed, &suite.total],
             )
         };
-        suites.iter().map(line).collect()
+        let own_scores = suites.iter().filter(|(_, suite)| !suite.by_official_judge);
+        own_scores.map(line).collect()
     }
 
     /// Formats the line that says how many of the `total` samples might fail under the benchmark's own harness. Returns

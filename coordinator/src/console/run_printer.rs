@@ -22,7 +22,6 @@ use super::verbosity::{self, RunOutput};
 use super::warnings::{self, EarlyWarning};
 use super::{ConcurrencyMode, ProgressCounts, ProgressDisplay as Bars, RunConsole, backlog, language};
 use roundhouse_results::analysis::figures::RunStatistics;
-use roundhouse_results::model::failures::SeveralAnswers;
 use roundhouse_results::model::subject::RunLabel;
 use roundhouse_results::sentences::{Texts, fill};
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
@@ -356,13 +355,6 @@ impl<W: Write> RunPrinter<W> {
         let words = &texts.failures;
         if !figures.failures.causes.is_empty() && verbosity::prints_whole_runs() {
             note!("{} {}", words.heading, words.causes(&figures.failures).join("; "));
-        }
-        if let Some(found) = SeveralAnswers::find(&self.spec.data_set, figures, run_dir, texts.language())
-            && verbosity::prints_whole_runs()
-        {
-            for line in words.several_answers(&found) {
-                note!("{line}");
-            }
         }
         warnings::print_closing(&self.spec, figures, self.early_warning, texts);
         language::offer_english(texts.language());

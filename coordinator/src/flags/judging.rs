@@ -28,10 +28,10 @@ pub struct JudgingArgs {
     /// Which tests to run: `all`, or any of `public,private,generated`
     #[arg(long, value_name = "TIERS", default_value = "all", value_parser = parse_tiers)]
     pub tests: TierList,
-    /// How to compare outputs [default: the benchmark's, or code-contests]
+    /// How to compare outputs [default: the benchmark's, or strict for your own rows]
     ///
-    /// The built-in rules are code-contests, tokens, lines, exact, float, float:abs=1e-6,rel=1e-6, unordered-lines and
-    /// livecodebench.
+    /// The built-in rules are code-contests, strict, tokens, lines, exact, float, float:abs=1e-6,rel=1e-6,
+    /// unordered-lines and livecodebench. With this flag, the benchmark's checkers and tolerances are not used.
     ///
     /// You can also supply a program in Python, or in C++ with testlib: checker:FILE checks the output, interactor:FILE
     /// talks to the judged program, and interactor:FILE,checker:FILE does both.

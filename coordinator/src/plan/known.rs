@@ -16,6 +16,7 @@ use super::older_releases::questions::PackageQuestions;
 use super::token_limit::LimitRule;
 use crate::request::RunPurpose;
 use crate::request::variant_data::VariantData;
+use crate::spec::former_judging::FormerJudging;
 
 /// What is kept of a run's specification in order to compare it with others.
 #[derive(Clone, Debug)]
@@ -34,6 +35,8 @@ pub struct KnownRun {
     pub questions: RunQuestions,
     /// The version of its extraction, unless its model is offline.
     pub extraction_version: Option<ExtractionVersion>,
+    /// How it compares outputs, if that is the way of an older release.
+    pub former_judging: Option<FormerJudging>,
     /// How its token limit is chosen.
     pub limit_rule: LimitRule,
     /// What it asks of its problems, if they are contest packages.
@@ -166,6 +169,7 @@ impl KnownRun {
             questions: RunQuestions::compute(spec),
             extraction_version: (spec.model_at != ModelAt::Offline)
                 .then_some(spec.session.extraction_version),
+            former_judging: FormerJudging::from_spec(spec),
             limit_rule: LimitRule::from_spec(spec),
             packages: PackageQuestions::from_spec(spec),
             sources: spec.sources().cloned().collect(),

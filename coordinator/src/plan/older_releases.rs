@@ -3,6 +3,7 @@
 pub mod defaults;
 mod extraction;
 mod former_limits;
+mod judging;
 pub mod packages;
 pub mod protocol;
 pub mod questions;
@@ -36,12 +37,14 @@ pub struct OlderRuns<'a> {
 }
 
 impl OlderRuns<'_> {
-    /// Makes `spec` ask and extract as the stored runs have. `again` tells the user how to start anew.
+    /// Makes `spec` ask, extract and judge as the stored runs have. `again` tells the user how to start anew.
     pub fn fit(&self, spec: &mut RunSpec, again: &str, messages: &mut MessageList) {
         // A later stage asks what its first stage has asked.
         if spec.stage.is_some() {
             return;
         }
+
+        self.keep_judging(spec, again, messages);
 
         // A retry has the wording of the run that it retries.
         if spec.parent.is_none() && keep_earlier_wording(spec, self.stored, self.scope) {

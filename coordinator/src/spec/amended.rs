@@ -3,7 +3,7 @@
 use anyhow::{bail, ensure};
 use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::judging::apply_memory_limit;
-use roundhouse_proto::run::benchmark::ProtocolDeparture;
+use roundhouse_proto::run::benchmark::{ComparatorOrigin, ProtocolDeparture};
 use roundhouse_proto::{EvaluationSettings, Limits, TimeRule};
 use roundhouse_results::model::measurement::{Aspect, Measurement, describe};
 use roundhouse_results::model::provenance::ProgramOrigin;
@@ -17,7 +17,9 @@ use crate::request::options::RunOptions;
 /// Says why only a new run can have these flags.
 pub fn with_flags(stored: &RunSpec, options: &RunOptions) -> anyhow::Result<Option<RunSpec>> {
     let evaluation = evaluation_with(stored, options)?;
-    if evaluation == stored.evaluation {
+    let has_comparator = options.judging.comparator.is_some();
+    let drops_rules = has_comparator && !stored.data_set.benchmark.mended.is_empty();
+    if evaluation == stored.evaluation && !drops_rules {
         return Ok(None);
     }
 
@@ -25,6 +27,10 @@ pub fn with_flags(stored: &RunSpec, options: &RunOptions) -> anyhow::Result<Opti
         evaluation,
         ..stored.clone()
     };
+    if has_comparator {
+        spec.drop_statement_rules();
+        spec.data_set.benchmark.comparator_origin = ComparatorOrigin::Flag;
+    }
     if !spec.session.runs_tests() {
         update_session(&mut spec, stored);
     }
@@ -57,7 +63,13 @@ fn evaluation_with(stored: &RunSpec, options: &RunOptions) -> anyhow::Result<Eva
         let RuleChoice::Known(comparator) = choice else {
             bail!("a checker can be added only together with the problems");
         };
-        let has_checkers = stored.comparators().any(|rule| rule.checker().is_some());
+        let own_rules = stored
+            .problems
+            .iter()
+            .map(|problem| stored.evaluation.comparator_of(problem));
+        let has_checkers = own_rules
+            .chain([settings.comparator])
+            .any(|rule| rule.checker().is_some());
         ensure!(!has_checkers, "`--comparator` cannot replace its checkers");
         settings.comparator = *comparator;
     }

@@ -38,6 +38,7 @@ use crate::problem_cache::ProblemCache;
 use crate::request::machine::HostOptions;
 use crate::request::options::{ATTEMPTS_MAX, RunOptions};
 use crate::spec::checker::{ComparatorRules, read_quarantine};
+use crate::spec::former_judging::{self, FormerJudging};
 use crate::spec::inputs::{ProblemOrigin, RunInputs, RunProblems};
 use crate::spec::presets;
 use crate::spec::survey::ProblemSurvey;
@@ -188,6 +189,7 @@ impl<'a> RunDraft<'a> {
             options.judging.comparator.as_ref(),
             options.judging.checkers.as_deref(),
             loaded,
+            source,
             source.protocol,
             messages,
         )?;
@@ -325,6 +327,14 @@ impl<'a> RunDraft<'a> {
             }
         }
 
+        // A replay needs the test results that the recorded sessions had.
+        if self
+            .playback
+            .is_some_and(|playback| !playback.had_default_rules())
+            && !former_judging::names_checkers(&spec)
+        {
+            FormerJudging::Official.apply_to(&mut spec);
+        }
         Ok((spec, self.blobs))
     }
 
@@ -534,6 +544,7 @@ impl<'a> RunDraft<'a> {
 
         let named = &self.source.benchmark;
         let replacement_warning = self.rules.replacement_warning().map(str::to_owned);
+        let listed = self.listed_problems();
         let benchmark = BenchmarkRules {
             name: named.name.clone(),
             wording: self.wording().map(|wording| wording.name.clone()),
@@ -546,8 +557,9 @@ impl<'a> RunDraft<'a> {
             environment: self.environment.clone(),
             rules_of_variant: named.rules_of_variant.clone(),
             window: roundhouse_dataset::window(self.loaded, &self.selection),
-            faulty: self.faulty(),
-            variant_with_checkers: self.variant_with_checkers(),
+            faulty: listed.faulty,
+            mended: listed.mended,
+            comparator_origin: self.rules.origin(),
             part: self.part(),
             left_out: match info.layout.packages {
                 Some(_) => Vec::new(),

@@ -13,14 +13,16 @@ use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::judging::{NEEDS_OWN_RULES, ProblemRule};
 use roundhouse_dataset::quarantine::QuarantineFile;
 use roundhouse_dataset::{Benchmark, LoadedDataset, RowLayout, UnpackedProblem};
-use roundhouse_proto::Comparator;
 use roundhouse_proto::checker::{self, CHECKER_BYTES_MAX, CheckerFile, CheckerKind, TESTLIB};
 use roundhouse_proto::diagnostic::Diagnostic;
+use roundhouse_proto::run::benchmark::ComparatorOrigin;
+use roundhouse_proto::{Comparator, KnownFault};
 use roundhouse_text::quote::quoted;
 
 use crate::console::exit_code::{self, WithHint as _};
 use crate::message_list::MessageList;
 use crate::request::judging::RuleChoice;
+use crate::spec::inputs::ProblemOrigin;
 
 /// Reads the file passed to `--quarantine`. Warns if the quarantine list was created with a different comparator.
 ///
@@ -48,8 +50,8 @@ pub fn read_quarantine(
 }
 
 /// Chooses each problem's comparator. In order of precedence: a file in the `--checkers` directory, the `--comparator`
-/// flag, and the data set's own rule.
-#[derive(Clone, Debug, PartialEq)]
+/// flag, and the data set's own rules.
+#[derive(Clone, Debug)]
 pub struct ComparatorRules {
     /// The comparator for problems that do not have their own.
     pub comparator: Comparator,
@@ -60,6 +62,10 @@ pub struct ComparatorRules {
     /// Whether `--comparator` was given, which disables the data set's checkers.
     is_chosen: bool,
     layout: Arc<RowLayout>,
+    /// The benchmark whose statement rules apply. It may only have been recognised from the rows.
+    benchmark: Option<&'static Benchmark>,
+    /// The variant that the data matches, if any.
+    variant: Option<String>,
     /// The directories in which to look for the `testlib.h` that the data set's checkers need.
     testlib_directories: Vec<PathBuf>,
 }
@@ -73,12 +79,19 @@ impl ComparatorRules {
         rule: Option<&RuleChoice>,
         directory: Option<&Path>,
         loaded: &LoadedDataset,
+        origin: &ProblemOrigin,
         protocol: Option<&BenchmarkProtocol>,
         messages: &mut MessageList,
     ) -> anyhow::Result<Self> {
+        let layout = &loaded.info.layout;
+        let ids = loaded.problems.iter().map(|problem| &*problem.source_id);
+        let usual = match origin.named {
+            Some(_) => layout.comparator,
+            None => Benchmark::comparator_for_recognised(layout, ids),
+        };
         let prescribed = protocol.and_then(|protocol| protocol.comparator);
         let (comparator, text) = match rule {
-            None => (prescribed.unwrap_or(loaded.info.layout.comparator), None),
+            None => (prescribed.unwrap_or(usual), None),
             Some(RuleChoice::Known(comparator)) => (*comparator, None),
             Some(RuleChoice::Checker(file)) => {
                 let (comparator, text) = read_checker(file)?;
@@ -95,7 +108,9 @@ impl ComparatorRules {
             text,
             files,
             is_chosen: rule.is_some(),
-            layout: Arc::clone(&loaded.info.layout),
+            layout: Arc::clone(layout),
+            benchmark: origin.named.or_else(|| Benchmark::with_layout(layout)),
+            variant: origin.matched_variant().map(str::to_owned),
             testlib_directories: testlib_directories(directory, loaded),
         };
         if let Some(warning) = rules.replacement_warning() {
@@ -109,6 +124,20 @@ impl ComparatorRules {
     pub fn replacement_warning(&self) -> Option<&'static str> {
         let replaces_checkers = self.is_chosen && self.layout.has_variant_checkers();
         replaces_checkers.then_some("`--comparator` replaces the variant's checkers, so none of them is used")
+    }
+
+    /// Returns who has chosen the comparator.
+    pub fn origin(&self) -> ComparatorOrigin {
+        if self.is_chosen {
+            ComparatorOrigin::Flag
+        } else {
+            ComparatorOrigin::Benchmark
+        }
+    }
+
+    /// Returns the fault that the benchmark lists for a problem.
+    pub fn fault_of(&self, id: &str) -> Option<&'static KnownFault> {
+        self.benchmark?.fault_of(self.variant.as_deref(), id)
     }
 
     /// Returns the rule for a problem.
@@ -129,12 +158,23 @@ impl ComparatorRules {
         }
 
         let chosen = self.is_chosen.then(|| (self.comparator, self.text.clone()));
+        let variant = self.variant.as_deref();
+        let listed = self
+            .benchmark
+            .and_then(|benchmark| benchmark.statement_rule_of(variant, &problem.source_id));
         let read_source = |source: &str| {
             let testlib_directory = testlib_in(&self.testlib_directories)?;
             anyhow::Ok(checker::from_data_set(source, testlib_directory)?)
         };
-        ProblemRule::resolve(&self.layout, unpacked, chosen, self.comparator, read_source)
-            .with_context(|| format!("read the checker of problem {}", quoted(&problem.source_id)))
+        ProblemRule::resolve(
+            &self.layout,
+            unpacked,
+            chosen,
+            self.comparator,
+            listed,
+            read_source,
+        )
+        .with_context(|| format!("read the checker of problem {}", quoted(&problem.source_id)))
     }
 }
 

@@ -89,6 +89,12 @@ impl RunProblems {
 }
 
 impl ProblemOrigin {
+    /// Returns the name of the variant that the data matches, if there is one.
+    pub fn matched_variant(&self) -> Option<&str> {
+        let (_, variant) = self.benchmark.name.as_deref()?.rsplit_once(':')?;
+        Some(variant)
+    }
+
     /// Returns the name of the problems' file, if its rows have a general layout and not that of a published benchmark.
     pub fn file_title(&self, loaded: &LoadedDataset) -> Option<&str> {
         let layout = &loaded.info.layout;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::{Benchmark, RowLayout};
+use roundhouse_proto::run::benchmark::ComparatorOrigin;
 use roundhouse_proto::{Comparator, EvaluationSettings, ExtractionRule};
 use roundhouse_results::analysis::recorded_rules::RecordedRules;
 use roundhouse_text::limits::{AuditRate, MemoryLimit, TimeLimit};
@@ -141,8 +142,14 @@ impl KeptFlags<'_> {
         let name = &self.run.comparator;
         // Every package has a validator, unless the flag has replaced it.
         let replaced_validators = self.run.data_set.benchmark.packages.is_some() && !self.run.has_checkers;
-        let was_given =
-            replaced_validators || self.departs("comparator", |usual| usual.comparator.to_string() != *name);
+        let was_given = match self.run.data_set.benchmark.comparator_origin {
+            ComparatorOrigin::Flag => true,
+            ComparatorOrigin::Benchmark => false,
+            ComparatorOrigin::OlderRelease => {
+                replaced_validators
+                    || self.departs("comparator", |usual| usual.comparator.to_string() != *name)
+            }
+        };
         if !was_given || name.is_empty() || self.options.has_flag("comparator") {
             return;
         }

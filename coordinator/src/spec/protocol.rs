@@ -138,6 +138,10 @@ pub(super) fn departures(
             usual.evaluation.comparator = spec.evaluation.comparator;
         }
         list.compare("checkers", &draft.options.judging.checkers.is_some(), &false);
+
+        let has_rules = !spec.data_set.benchmark.mended.is_empty();
+        let judged_rounds = has_rules && spec.session.runs_public_tests() && asks_model;
+        list.compare(ProtocolDeparture::ROUND_CHECKERS, &judged_rounds, &false);
     }
 
     let origin = if asks_model {

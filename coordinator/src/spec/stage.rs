@@ -56,8 +56,8 @@ pub fn derive(options: &StageOptions, settings: KeptSettings, started: WallTimes
     }
 
     spec.categories.retain(|row, _| rows.contains(row));
-    let faulty = &mut spec.data_set.benchmark.faulty;
-    faulty.retain(|id, _| options.problems.contains(id));
+    let benchmark = &mut spec.data_set.benchmark;
+    benchmark.retain_listed(|id| options.problems.contains(id));
     spec
 }
 

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use roundhouse_proto::KnownFault;
+use roundhouse_proto::{Comparator, KnownFault};
 use serde::Deserialize as _;
 use toml::de::{DeTable, Deserializer};
 
@@ -38,6 +38,7 @@ use self::protocol::{BenchmarkProtocol, CODER, ProtocolsByVariant};
 use self::wording::Wording;
 use crate::RowPurpose;
 use crate::container::{CellKind, SheetColumns};
+use crate::judging::RuleSource;
 use crate::value::JsonObject;
 
 static BUILT_IN: LazyLock<Vec<Benchmark>> = LazyLock::new(|| {
@@ -153,34 +154,55 @@ impl Benchmark {
     /// Returns the fault that the benchmark lists for a problem. `variant` is the one that the data matches, if any. The
     /// id may lack the benchmark's `id_prefix`.
     pub fn fault_of(&self, variant: Option<&str>, id: &str) -> Option<&KnownFault> {
-        if let Some(only_variant) = self.faulty.variant.as_deref()
-            && variant != Some(only_variant)
+        self.listed(variant, id).map(|(_, fault)| fault)
+    }
+
+    /// Returns the statement rule that the benchmark lists for a problem. The arguments are those of [`Self::fault_of`].
+    pub fn statement_rule_of(&self, variant: Option<&str>, id: &str) -> Option<RuleSource> {
+        let (listed_id, _) = self.listed(variant, id)?;
+        self.faulty.rule_of(listed_id)
+    }
+
+    /// Whether some problem of `variant` has a statement rule.
+    pub fn has_statement_rules(&self, variant: Option<&str>) -> bool {
+        self.has_list_for(variant) && self.faulty.has_rules()
+    }
+
+    /// Returns the comparator for rows that were recognised as having `layout`, although no benchmark was named. One id
+    /// from the benchmark's list shows that they are its published problems, and not a user's own.
+    pub fn comparator_for_recognised<'i>(
+        layout: &Arc<RowLayout>,
+        mut ids: impl Iterator<Item = &'i str>,
+    ) -> Comparator {
+        let Some(benchmark) = Self::with_layout(layout) else {
+            return layout.comparator;
+        };
+
+        if let Some(comparator) = layout.own_rows_comparator
+            && !ids.any(|id| benchmark.fault_of(None, id).is_some())
         {
+            return comparator;
+        }
+
+        let prescribed = benchmark.protocol(None).and_then(|protocol| protocol.comparator);
+        prescribed.unwrap_or(layout.comparator)
+    }
+
+    /// Returns a problem's entry in the list of faulty problems, and the id that it has there.
+    fn listed(&self, variant: Option<&str>, id: &str) -> Option<(&String, &KnownFault)> {
+        if !self.has_list_for(variant) {
             return None;
         }
 
-        self.faulty.by_id.get(id).or_else(|| {
+        self.faulty.by_id.get_key_value(id).or_else(|| {
             let prefix = self.layouts[0].id_prefix.as_ref()?;
-            self.faulty.by_id.get(&format!("{prefix}{id}"))
+            self.faulty.by_id.get_key_value(&format!("{prefix}{id}"))
         })
     }
 
-    /// Returns the name and the main layout of a variant that has checkers, and the data of the chosen or default variant.
-    pub fn variant_with_checkers(&self) -> Option<(&str, &RowLayout)> {
-        let (_, current) = self
-            .variants
-            .iter()
-            .find(|(name, variant)| match self.chosen_variant() {
-                Some(chosen) => chosen == *name,
-                None => variant.is_default,
-            })?;
-        let (name, _) = self.variants.iter().find(|(_, other)| {
-            let has_same_rows = other.data == current.data && other.download == current.download;
-            let has_same_window = other.since == current.since && other.until == current.until;
-            other.checkers.is_some() && has_same_rows && has_same_window
-        })?;
-
-        Some((name, &self.for_variant(name)?.layouts[0]))
+    fn has_list_for(&self, variant: Option<&str>) -> bool {
+        let only_variant = self.faulty.variant.as_deref();
+        only_variant.is_none() || only_variant == variant
     }
 
     /// Returns the row layouts that the benchmark supports.
@@ -209,15 +231,10 @@ impl Benchmark {
         let manifest = BenchmarkManifest::deserialize(Deserializer::from(keys))
             .map_err(|error| located(error.into()))?;
 
-        let mut faulty = KnownFaults::default();
-        if let Some(key) = &manifest.faulty {
-            let list = files.named_by(key, key.get_ref()).map_err(located)?;
-            let path = files.path_of(key.get_ref());
-            let variants = files
-                .origin_of(key)
-                .map_or(&manifest.variants, |extended| &extended.variants);
-            faulty = faulty::parse(&list, variants).map_err(|mistake| mistake.located(path, &list))?;
-        }
+        let faulty = match &manifest.faulty {
+            Some(key) => KnownFaults::read(key, &manifest.variants, &mut files, located)?,
+            None => KnownFaults::default(),
+        };
 
         let wordings_key = manifest.wordings.clone();
         let mut benchmark = Self::checked(name, manifest, faulty, files).map_err(located)?;

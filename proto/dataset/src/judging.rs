@@ -21,6 +21,9 @@ use crate::{RowLayout, RowPurpose, UnpackedProblem};
 /// Why a problem with included code takes no other comparator, in words that follow its name.
 pub const NEEDS_OWN_RULES: &str = "adds its `include/` to every program, so only its own rules can judge it";
 
+/// A comparator, and the source code of its checker or interactor.
+pub type RuleSource = (Comparator, Option<Bytes>);
+
 /// The user's judging options. Fields that are `None` fall back to the benchmark's rules.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JudgingChoices {
@@ -47,6 +50,8 @@ pub struct JudgingChoices {
 pub struct ProblemRule {
     /// The comparator.
     pub comparator: Comparator,
+    /// Judges the outputs that `comparator` rejects.
+    pub statement_rule: Option<Comparator>,
     /// The source code of the checker or interactor.
     pub text: Option<Bytes>,
     /// Whether the comparator is specific to this problem rather than shared by the run.
@@ -159,16 +164,17 @@ impl JudgingChoices {
 impl ProblemRule {
     /// Determines how a problem's outputs are compared. The order of precedence is: the user's `chosen` comparator, the
     /// rules of its package, the row's checker, the variant's checker for the problem, the benchmark's checker, and the
-    /// `usual` comparator. `read_checker` adds `testlib.h` to a source. A reward replaces a lenient usual comparator with the
-    /// strict one.
+    /// `usual` comparator. `read_checker` adds `testlib.h` to a source. A reward replaces a layout's lenient comparator with the
+    /// strict one. Only the last two are followed by the `listed` statement rule.
     ///
     /// # Errors
     /// Propagates errors from `read_checker`.
     pub fn resolve<E>(
         layout: &RowLayout,
         unpacked: &UnpackedProblem,
-        chosen: Option<(Comparator, Option<Bytes>)>,
+        chosen: Option<RuleSource>,
         usual: Comparator,
+        listed: Option<RuleSource>,
         read_checker: impl FnOnce(&str) -> Result<(Comparator, Vec<u8>), E>,
     ) -> Result<Self, E> {
         let problem = &unpacked.problem;
@@ -192,16 +198,19 @@ impl ProblemRule {
             return Ok(Self::own(problem, comparator, text.into()));
         }
 
-        if unpacked.purpose == RowPurpose::Reward && usual.is_lenient() {
-            let cases = &problem.tests.cases;
-            let has_fractions = cases.iter().any(|case| has_fraction(&case.expected));
-            return Ok(Self {
-                is_own: true,
-                ..Self::common(problem, Comparator::Strict { has_fractions }, None)
-            });
+        let mut rule = Self::common(problem, usual, None);
+        if unpacked.purpose == RowPurpose::Reward && layout.comparator.is_lenient() {
+            let has_fractions = problem.tests.expects_fractions();
+            rule.comparator = Comparator::Strict { has_fractions };
+            rule.is_own = true;
         }
-
-        Ok(Self::common(problem, usual, None))
+        if problem.task.is_stdio()
+            && let Some((comparator, text)) = listed
+        {
+            rule.statement_rule = Some(comparator);
+            rule.text = text;
+        }
+        Ok(rule)
     }
 
     fn from_package<E>(
@@ -237,6 +246,7 @@ impl ProblemRule {
     fn common(problem: &Problem, comparator: Comparator, text: Option<Bytes>) -> Self {
         Self {
             comparator,
+            statement_rule: None,
             text,
             is_own: false,
             points_max: None,
@@ -259,15 +269,6 @@ pub fn apply_memory_limit(limit: MemoryLimit, limits: &mut Limits, language: Lan
             floor_bytes: u64::from(language.definition().memory_floor_mib) << 20,
         },
     }
-}
-
-/// Whether an output contains a number with a decimal point or a negative exponent.
-fn has_fraction(output: &[u8]) -> bool {
-    output.split(u8::is_ascii_whitespace).any(|word| {
-        let looks_fractional =
-            word.contains(&b'.') || word.windows(2).any(|pair| pair.eq_ignore_ascii_case(b"e-"));
-        looks_fractional && str::from_utf8(word).is_ok_and(|text| text.parse::<f64>().is_ok())
-    })
 }
 
 /// Returns why programs in `language` cannot be judged on a problem, or None if they can. The text completes a sentence
@@ -344,6 +345,7 @@ pub(crate) fn spec_from_counts(problem: &Problem, rule: &ProblemRule, counts: Te
         recording: None,
         given: None,
         comparator: rule.is_own.then_some(rule.comparator),
+        statement_rule: rule.statement_rule,
         lacks_interactor: rule.lacks_interactor,
         points_max,
         completion: None,

@@ -1447,6 +1447,9 @@ pub struct GenerateWork {
     /// Set if the run has stored them.
     #[prost(message, optional, tag = "47")]
     pub parts: ::core::option::Option<ProblemParts>,
+    /// Whether a statement rule judges the problem's public tests.
+    #[prost(bool, tag = "48")]
+    pub has_statement_rule: bool,
 }
 /// What a problem's statement is made of, and how hard the problem is.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1601,6 +1604,12 @@ pub struct EvaluateWork {
     /// Whether to keep the first 8 MiB of all outputs together.
     #[prost(bool, tag = "16")]
     pub full_output: bool,
+    /// The comparator or checker for the outputs that `comparator` rejects.
+    #[prost(string, optional, tag = "17")]
+    pub statement_rule: ::core::option::Option<::prost::alloc::string::String>,
+    /// With `statement_rule`: whether it applies only to public tests.
+    #[prost(bool, tag = "18")]
+    pub rule_is_for_public_only: bool,
 }
 /// How a program's processes are started, and whether a cached report may be used instead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3705,6 +3714,9 @@ pub struct CaseResult {
     /// Whether `score` is a share of the case's points, from 0 to 1.
     #[prost(bool, tag = "15")]
     pub score_is_share: bool,
+    /// Whether the case passed only by `EvaluateWork.statement_rule`.
+    #[prost(bool, tag = "16")]
+    pub is_unofficial: bool,
 }
 /// The last call of a function in a case that failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -5,8 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{KnownFault, Tier};
+use crate::{EvaluationReport, KnownFault, ProblemSpec, Tier};
 
+/// The named score of the official judge, in a run whose Pass@1 follows statement rules.
+pub const OFFICIAL_SCORE: &str = "official";
 /// The maximum number of named scores in a benchmark.
 pub const SCORES_MAX: usize = 16;
 /// The maximum number of ways in which a run can deviate from its benchmark's protocol (at most one per setting).
@@ -16,6 +18,38 @@ const LABEL_BYTES_MAX: usize = 100;
 
 /// Maps each score's name to the test tiers that a program must pass to earn it.
 pub type ScoreTiers = BTreeMap<String, Vec<Tier>>;
+
+/// The scores that are reported in addition to Pass@1.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NamedScores {
+    /// Those that the benchmark defines.
+    pub tiers: ScoreTiers,
+    /// Whether there is [`OFFICIAL_SCORE`] too. A score of that name in `tiers` replaces it.
+    pub has_official: bool,
+}
+
+impl NamedScores {
+    /// Returns whether a sample has earned each score. It has no `report` if it has no program.
+    pub fn earned_by(
+        &self,
+        problem: &ProblemSpec,
+        report: Option<&EvaluationReport>,
+    ) -> BTreeMap<&str, bool> {
+        let mut earned = BTreeMap::new();
+        if self.has_official {
+            earned.insert(
+                OFFICIAL_SCORE,
+                report.is_some_and(EvaluationReport::passes_officially),
+            );
+        }
+
+        let results = report.map_or(&[][..], |report| &report.cases);
+        for (name, tiers) in &self.tiers {
+            earned.insert(name, problem.passes(tiers, results));
+        }
+        earned
+    }
+}
 
 /// How the results of a benchmark are reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,9 +112,12 @@ pub struct BenchmarkRules {
     /// The run's problems that the benchmark lists as faulty, by id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub faulty: BTreeMap<String, KnownFault>,
-    /// Set if another variant has checkers for problems that have none in this run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub variant_with_checkers: Option<VariantWithCheckers>,
+    /// The listed problems that a statement rule judges, by id. They are faulty only for the official judge.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub mended: BTreeMap<String, KnownFault>,
+    /// Who has chosen how outputs are compared.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub comparator_origin: ComparatorOrigin,
     /// Set if `--limit` or `--subset` left out some problems.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<PartOfProblems>,
@@ -97,6 +134,12 @@ impl BenchmarkRules {
     pub fn package_notes(&self) -> PackageNotes {
         self.packages.clone().unwrap_or_default()
     }
+
+    /// Keeps only the listed problems whose ids are selected.
+    pub fn retain_listed(&mut self, is_selected: impl Fn(&String) -> bool) {
+        self.faulty.retain(|id, _| is_selected(id));
+        self.mended.retain(|id, _| is_selected(id));
+    }
 }
 
 /// Whether a score rests on public tests, if `only_public` of its `total` problems or samples have no others.
@@ -104,13 +147,17 @@ pub fn rests_on_public_tests(only_public: usize, total: usize) -> bool {
     2 * only_public >= total
 }
 
-/// A variant that has a run's problems, and checkers for some of them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VariantWithCheckers {
-    /// The value of `--benchmark` that selects it.
-    pub name: String,
-    /// The ids of the run's problems that would get a checker.
-    pub problems: BTreeSet<String>,
+/// Who has chosen how a run compares outputs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ComparatorOrigin {
+    /// A release before 0.10 has begun the run, its experiment or its recording. It had no statement rules.
+    #[default]
+    OlderRelease,
+    /// The run has the default for its problems.
+    Benchmark,
+    /// The user has given `--comparator`.
+    Flag,
 }
 
 /// A field that seems to hold tests, and that a benchmark does not read. Its texts are untrusted.
@@ -262,6 +309,8 @@ impl ProtocolDeparture {
     pub const CUT_OFF: &'static str = "cut-off";
     /// The setting name used when the benchmark's harness begins the reply of an open chat model, and the run does not.
     pub const PREFILL: &'static str = "prefill";
+    /// The setting name used when statement rules have judged the tests between rounds.
+    pub const ROUND_CHECKERS: &'static str = "round-checkers";
     /// The maximum length of a value, in characters.
     const VALUE_CHARS_MAX: usize = 200;
 

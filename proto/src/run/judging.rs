@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
-use crate::{Comparator, Digest, EvaluateWork, Execution, Language, Limits, Payload, ProblemSpec, Tier};
+use crate::{
+    Comparator, Digest, EvaluateWork, Execution, Language, Limits, Payload, ProblemSpec, StatementRule, Tier,
+};
 
 /// How many characters of a wrong output the final report keeps.
 const FINAL_OUTPUT_CHARS: u32 = 1_000;
@@ -68,6 +70,10 @@ impl EvaluationSettings {
             tests,
             limits: limits_of(self, problem),
             comparator: self.comparator_of(problem),
+            statement_rule: problem.statement_rule.map(|comparator| StatementRule {
+                comparator,
+                is_for_public_only: false,
+            }),
             case_rules: self.case_rules,
             output_chars: FINAL_OUTPUT_CHARS,
             full_output: false,
@@ -245,6 +251,7 @@ mod tests {
             recording: None,
             given: None,
             comparator: None,
+            statement_rule: None,
             lacks_interactor: false,
             points_max: None,
             package: None,

@@ -43,6 +43,7 @@ impl From<CaseResult> for v1::CaseResult {
             score_is_share: assessment.is_share,
             call: result.call.map(|call| (*call).into()),
             uncopied: result.uncopied.map(cut),
+            is_unofficial: result.is_unofficial,
         }
     }
 }
@@ -76,6 +77,7 @@ impl TryFrom<v1::CaseResult> for CaseResult {
             assessment,
             call: fields.optional("call", result.call)?.map(Box::new),
             uncopied: uncopied.transpose()?,
+            is_unofficial: result.is_unofficial,
         })
     }
 }

@@ -6,7 +6,9 @@ use super::languages::custom_id;
 use super::{FieldReader, WireError, v1};
 use crate::digest::{Digest, Payload};
 use crate::task::TestSeparation;
-use crate::work::{EvaluateWork, Execution, FailedTries, GenerateWork, PromptSet, StartMode, Work};
+use crate::work::{
+    EvaluateWork, Execution, FailedTries, GenerateWork, PromptSet, StartMode, StatementRule, Work,
+};
 use crate::{CaseRules, ProblemParts};
 
 same_words!(StartMode { Fast, Natural, Fresh });
@@ -40,6 +42,7 @@ impl From<GenerateWork> for v1::GenerateWork {
             asks_anew: work.skip_cached_answers,
             records_files: work.records_files,
             has_driver: work.has_driver,
+            has_statement_rule: work.has_statement_rule,
             earlier_replies: work.earlier_replies.map(Into::into),
             source: work.source.map(Into::into),
             file_records: work.file_records.into_iter().map(Into::into).collect(),
@@ -77,6 +80,7 @@ impl TryFrom<v1::GenerateWork> for GenerateWork {
             skip_cached_answers: work.asks_anew,
             records_files: work.records_files,
             has_driver: work.has_driver,
+            has_statement_rule: work.has_statement_rule,
             earlier_replies: fields.optional_digest("earlier_replies", work.earlier_replies.as_ref())?,
             source: fields.optional_digest("source", work.source.as_ref())?,
             file_records: fields.digests("file_records", &work.file_records)?,
@@ -112,6 +116,8 @@ impl From<EvaluateWork> for v1::EvaluateWork {
             tests: work.tests.into(),
             limits: Some(work.limits.into()),
             comparator: work.comparator.to_string(),
+            statement_rule: work.statement_rule.map(|rule| rule.comparator.to_string()),
+            rule_is_for_public_only: work.statement_rule.is_some_and(|rule| rule.is_for_public_only),
             ignore_exit_status: work.case_rules.ignore_exit_status,
             timeouts_max: work.case_rules.timeouts_max.into(),
             stop_on_first_failure: work.case_rules.stop_on_first_failure,
@@ -131,12 +137,21 @@ impl TryFrom<v1::EvaluateWork> for EvaluateWork {
     fn try_from(work: v1::EvaluateWork) -> Result<Self, WireError> {
         let fields = FieldReader::new("EvaluateWork");
         let harness = fields.optional_digest("harness", work.harness.as_ref())?;
+        let statement_rule = match &work.statement_rule {
+            Some(text) => Some(StatementRule {
+                comparator: fields.comparator("statement_rule", text)?,
+                is_for_public_only: work.rule_is_for_public_only,
+            }),
+            None => None,
+        };
+
         Ok(Self {
             program: fields.required("program", work.program)?,
             language: fields.language(work.language, &work.custom_language)?,
             tests: fields.digest("tests", &work.tests)?,
             limits: fields.required("limits", work.limits)?,
             comparator: fields.comparator("comparator", &work.comparator)?,
+            statement_rule,
             case_rules: CaseRules {
                 ignore_exit_status: work.ignore_exit_status,
                 timeouts_max: fields.number("timeouts_max", work.timeouts_max)?,

@@ -1,13 +1,16 @@
-//! Tests of problems that accept several answers: what a run says about them, and the variant that has their checkers.
+//! Tests of problems that accept several answers: their statement rules, and the official score beside Pass@1.
 
-use roundhouse_tests::{printed_command, workspace};
+use roundhouse_tests::workspace;
 
 use super::*;
 use crate::runs::conclusions::viewed;
 
 const LISTED: &str = "1594_A. Consecutive Sum Riddle";
-const OFFICIAL: &str = "--benchmark code_contests --problems p.jsonl";
+const DEFAULT: &str = "--benchmark code_contests --problems p.jsonl";
+const OFFICIAL: &str = "--benchmark code_contests --problems p.jsonl --comparator code-contests";
 const CHECKED: &str = "--benchmark code_contests:checked --problems p.jsonl";
+const BOTH_SCORES: &str =
+    "Pass@1: 33.33% (1/3)\n  - Official judge: 0.00% (0/3), comparable with published scores\n";
 /// This answer is right for every problem of [`place`], but is never the expected one.
 const OTHER_ANSWER: &str = "```python\nprint(1, 2)\n```";
 
@@ -38,55 +41,214 @@ fn show(place: &TestDir, problem: usize) -> String {
     run_coordinator(place, 0, &format!("show {} {problem}", run_dir(place))).stdout
 }
 
+/// Creates a test directory with only the listed problem, which has a public test.
+fn place_with_public_test() -> TestDir {
+    let tests = json!([{"input": "1\n3\n", "output": "-2 3\n"}]);
+    let row = json!({"name": LISTED, "description": "Find a range.", "public_tests": tests, "private_tests": tests});
+
+    let place = TestDir::new();
+    write(&place, "p.jsonl", &row.to_string());
+    place
+}
+
+fn export(place: &TestDir, format: &str) -> String {
+    let command = format!("export {} --to {format} -o exported.json", run_dir(place));
+    run_coordinator(place, 0, &command);
+    fs::read_to_string(place.path().join("exported.json")).unwrap()
+}
+
 #[test]
-fn report_gives_the_command_that_judges_with_checkers() {
+fn one_judging_gives_both_scores() {
+    for flags in [
+        DEFAULT,
+        CHECKED,
+        "--problems p.jsonl",
+        "--problems p.jsonl --stop-on-first-failure",
+    ] {
+        let place = place();
+        let ran = run(&place, &server(OTHER_ANSWER), &format!("{flags} --method direct"));
+
+        assert_contains(&ran.stdout, BOTH_SCORES);
+        let report = file(&place, "REPORT.txt");
+        assert_contains(&report, BOTH_SCORES);
+        assert!(
+            !report.contains("faulty") && !report.contains("Score official"),
+            "{report}"
+        );
+        assert_eq!(
+            summary(&place)["suites"],
+            json!({"official": {"passed": 0, "total": 3, "rate": 0.0, "by_official_judge": true}})
+        );
+    }
+}
+
+#[test]
+fn each_program_has_both_verdicts() {
+    let place = place_with_public_test();
+    // The official comparison takes the second output for the expected one, although the checker would not.
+    let programs = [
+        "print(-2, 3)",
+        "print(-2.0, 3)",
+        "print(1, 2)",
+        "print(1, 3)",
+        "print(1, 2); 1 / 0",
+    ];
+    let samples = programs.map(|program| json!({"task_id": LISTED, "solution": program}).to_string());
+    write(&place, "s.jsonl", &samples.join("\n"));
+
+    let ran = run_coordinator(&place, 0, "evaluate --problems p.jsonl --samples s.jsonl");
+    assert_contains(
+        &ran.stdout,
+        "Pass@1: 60.00% (3/5)\n  - 官方评测: 40.00% (2/5), 可与已发表的得分比较\n",
+    );
+
+    let saved = json(&place.path().join("baseline_results.json"));
+    let values_of = |key: &str| -> Vec<bool> {
+        let results = saved["results"].as_array().unwrap().iter();
+        results.map(|result| result[key].as_bool().unwrap()).collect()
+    };
+    assert_eq!(values_of("passed"), [true, true, true, false, false]);
+    assert_eq!(values_of("passed_official"), [true, true, false, false, false]);
+
+    let record: Value = serde_json::from_str(&export(&place, "every-eval-ever")).unwrap();
+    let scores = &record["evaluation_results"];
+    assert_eq!(scores[0]["score_details"]["score"], 0.4);
+    assert_eq!(scores[1]["score_details"]["score"], 0.7);
+
+    let log: Value = serde_json::from_str(&export(&place, "inspect")).unwrap();
+    assert_eq!(log["results"]["scores"][1]["metrics"]["accuracy"]["value"], 0.4);
+    assert_eq!(log["samples"][2]["scores"]["official"]["value"], "I");
+    assert_contains(&export(&place, "csv"), ",official,");
+
+    let table = format!("compare --table --cells official {}", run_dir(&place));
+    assert_contains(&run_coordinator(&place, 0, &table).stdout, "40.0");
+    run_coordinator(&place, 0, &format!("report {} --html", run_dir(&place)));
+    assert_contains(&file(&place, "REPORT.html"), "官方评测, 可与已发表的得分比较");
+}
+
+#[test]
+fn official_score_needs_a_rule_and_no_other_checker() {
     let place = place();
     let server = server(OTHER_ANSWER);
-    let ran = run(&place, &server, &format!("{OFFICIAL} --method direct --limit 2"));
-    let official_dir = run_dir(&place);
-    let report = file(&place, "REPORT.txt");
-    assert_contains(&report, "Pass@1: 0.00% (0/2)");
-    assert_contains(
-        &report,
-        "1 sample got a wrong answer on a problem that has several right answers",
+    write(&place, "c/unlisted.py", "raise SystemExit('it is too short')");
+
+    for (flags, passed) in [
+        ("--ids unlisted", 0),
+        ("--comparator code-contests", 0),
+        ("--checkers c", 1),
+    ] {
+        run(&place, &server, &format!("{DEFAULT} --method direct {flags}"));
+        assert_eq!(summary(&place)["passed"], passed, "{flags}");
+        assert_eq!(summary(&place)["suites"], Value::Null, "{flags}");
+    }
+}
+
+#[test]
+fn comparator_flag_is_kept_and_leaves_the_problem_faulty() {
+    let place = place();
+    run(
+        &place,
+        &server(OTHER_ANSWER),
+        &format!("{OFFICIAL} --method direct"),
     );
     assert_contains(
         &show(&place, 1),
         "Any range of consecutive numbers with the given sum is right",
     );
 
-    let command = printed_command(&report, "coordinator evaluate");
-    assert_eq!(
-        command,
-        format!(
-            "coordinator evaluate --samples {official_dir} {CHECKED} --output-dir checked_outputs --partial --lang en"
-        )
+    run_coordinator(
+        &place,
+        0,
+        &format!("evaluate --samples {} {DEFAULT}", run_dir(&place)),
     );
-    assert_contains(&ran.stderr, command);
-    run_coordinator(&place, 0, &format!("report {official_dir} --html"));
-    assert_contains(&file(&place, "REPORT.html"), "--benchmark code_contests:checked");
+    assert_eq!(summary(&place)["passed"], 0);
+}
 
-    let judged = place.shell(command);
-    assert_eq!(judged.code, Some(0), "{judged:?}");
-    assert_eq!(server.calls_n(), 2);
-    assert_eq!(summary(&place)["token_usage"]["calls"], 2);
-    let report = file(&place, "REPORT.txt");
-    assert_contains(&report, "Pass@1: 50.00% (1/2)");
-    assert_contains(&report, "so the score is not comparable with published ones");
-    assert!(
-        !report.contains("faulty") && !report.contains("evaluate"),
-        "{report}"
+#[test]
+fn comparator_flag_replaces_the_rules_of_an_unjudged_run() {
+    let place = place();
+    run(
+        &place,
+        &server(OTHER_ANSWER),
+        &format!("{DEFAULT} --method direct --generate-only"),
     );
 
-    let official_scores = place.shell("cat baseline_outputs/*/REPORT.txt | grep Pass@1");
-    assert_eq!(official_scores.stdout.trim(), "- Pass@1: 0.00% (0/2)");
+    let evaluate = format!("evaluate --run {} --comparator code-contests", run_dir(&place));
+    run_coordinator(&place, 0, &evaluate);
+    assert_eq!(summary(&place)["passed"], 0);
+    assert_contains(&file(&place, "REPORT.txt"), "faulty");
+}
 
-    let compare = format!("compare --table --format json {official_dir} {}", run_dir(&place));
-    let table: Value = serde_json::from_str(&run_coordinator(&place, 0, &compare).stdout).unwrap();
-    let columns = table["columns"].as_array().unwrap();
-    let titles: Vec<&Value> = columns.iter().map(|column| &column["title"]).collect();
-    assert_eq!(titles, ["CodeContests", "CodeContests checked"]);
-    assert_contains(columns[1]["warning"].as_str().unwrap(), "not comparable");
+#[test]
+fn right_output_is_not_repaired() {
+    for (flags, calls) in [(DEFAULT, 1), (OFFICIAL, 2)] {
+        let place = place_with_public_test();
+        let server = server(OTHER_ANSWER);
+        run(
+            &place,
+            &server,
+            &format!("{flags} --method self-repair --max-rounds 2"),
+        );
+        assert_eq!(server.calls_n(), calls, "{flags}");
+    }
+}
+
+#[test]
+fn rule_judges_only_the_public_ones_of_a_methods_tests() {
+    let method = r#"
+def solve(problem):
+    answer = problem.ask(problem.statement)
+    own_test = {"input": "1\n3\n", "output": "0 2\n"}
+    assert problem.run_tests(answer).passed
+    mixed = problem.run_tests(answer, [own_test, *problem.public_tests])
+    assert [test.verdict for test in mixed.tests] == ["WA", "AC"], mixed
+    return answer
+"#;
+    let place = place_with_public_test();
+    write(&place, "mine.py", method);
+
+    run(
+        &place,
+        &server(OTHER_ANSWER),
+        &format!("{DEFAULT} --method mine.py:solve"),
+    );
+    assert_eq!(summary(&place)["passed"], 1);
+}
+
+#[test]
+fn tolerance_between_rounds_is_a_departure() {
+    let tests = json!([{"input": "", "output": "0.333333333333\n", "testtype": "stdin"}]);
+    let row = json!({"question_id": "abc350_e", "question_content": "A third.", "public_test_cases": tests.to_string()});
+    let place = TestDir::new();
+    write(&place, "p.jsonl", &row.to_string());
+    let server = server("```python\nprint(1 / 3)\n```");
+
+    for (method, departs) in [("direct", false), ("self-repair", true)] {
+        let flags = format!("--benchmark livecodebench --problems p.jsonl --samples 1 --method {method}");
+        run(&place, &server, &flags);
+
+        let summary = summary(&place);
+        assert_eq!(
+            (&summary["passed"], &summary["suites"]["official"]["passed"]),
+            (&json!(1), &json!(0))
+        );
+        assert_eq!(
+            summary["departures"].to_string().contains("round-checkers"),
+            departs
+        );
+    }
+}
+
+#[test]
+fn replay_judges_like_its_recording() {
+    for (flags, passed) in [(DEFAULT, 1), (OFFICIAL, 0)] {
+        let place = place_with_public_test();
+        let recorded = format!("{flags} --method self-repair --max-rounds 2 --record r.jsonl");
+        run(&place, &server(OTHER_ANSWER), &recorded);
+
+        run_coordinator(&place, 0, &format!("run {DEFAULT} --model recorded:r.jsonl"));
+        assert_eq!(summary(&place)["passed"], passed, "{flags}");
+    }
 }
 
 #[test]
@@ -101,11 +263,11 @@ fn comparison_says_that_only_one_run_had_checkers() {
     let compare = |other: String| run_coordinator(&place, 0, &format!("compare {official} {other}")).stdout;
 
     assert_contains(
-        &compare(directory_of(CHECKED)),
+        &compare(directory_of(DEFAULT)),
         "not comparable: the runs judged 1 problem with different comparators or checkers",
     );
 
-    for flags in [OFFICIAL, &format!("{CHECKED} --ids unlisted")] {
+    for flags in [OFFICIAL, &format!("{DEFAULT} --ids unlisted")] {
         let comparison = compare(directory_of(flags));
         assert!(!comparison.contains("different comparators"), "{comparison}");
     }
@@ -114,11 +276,12 @@ fn comparison_says_that_only_one_run_had_checkers() {
 #[test]
 fn export_repeats_the_warning_of_the_variant() {
     let place = place();
-    run(
-        &place,
-        &server(OTHER_ANSWER),
-        &format!("{CHECKED} --method direct"),
-    );
+    run_coordinator(&place, 0, "dataset export code_contests copy");
+    let variant = "[variants.easy]\nfiles = [\"p.jsonl\"]\nwarning = \"its score is not comparable\"\n";
+    let manifest = fs::read_to_string(place.path().join("copy/benchmark.toml")).unwrap();
+    write(&place, "copy/benchmark.toml", &format!("{manifest}\n{variant}"));
+    let flags = "--benchmark copy:easy --problems p.jsonl --method direct";
+    run(&place, &server(OTHER_ANSWER), flags);
 
     let export = format!(
         "export {} --to every-eval-ever --developer lab -o record.json",
@@ -130,7 +293,7 @@ fn export_repeats_the_warning_of_the_variant() {
     let record: Value = serde_json::from_str(&text).unwrap();
     let result = &record["evaluation_results"][0];
     let warning = &result["generation_config"]["additional_details"]["benchmark_warning"];
-    assert_eq!(result["evaluation_name"], "CodeContests checked");
+    assert_eq!(result["evaluation_name"], "CodeContests easy");
     assert_contains(warning.as_str().unwrap(), "not comparable");
 }
 
@@ -152,55 +315,7 @@ fn readme_command_runs_self_collaboration() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert_contains(&ran.stdout, "CodeContests Baseline 运行报告");
     assert_contains(&ran.stdout, "self-collaboration");
-    assert_contains(&ran.stdout, CHECKED);
-}
-
-#[test]
-fn recognised_rows_get_the_command_in_chinese() {
-    let place = place();
-    let server = server(OTHER_ANSWER);
-    let line = format!("run --model m --base-url {} --problems p.jsonl", server.url());
-    run_coordinator(&place, 0, &line);
-    let calls = server.calls_n();
-
-    let report = file(&place, "REPORT.txt");
-    assert_contains(&report, "1 个样本在正确答案不唯一的题目上被判为答案错误");
-    let judged = place.shell(printed_command(&report, "coordinator evaluate"));
-    assert_contains(&judged.stdout, "Pass@1: 33.33% (1/3)");
-    assert_eq!(server.calls_n(), calls);
-}
-
-#[test]
-fn command_keeps_the_model_of_given_programs() {
-    let place = place();
-    let sample = json!({"task_id": LISTED, "solution": "print(1, 2)"});
-    write(&place, "samples.jsonl", &sample.to_string());
-    let evaluate = format!("evaluate --samples samples.jsonl --model mine {OFFICIAL} --partial --lang en");
-    run_coordinator(&place, 0, &evaluate);
-
-    let report = file(&place, "REPORT.txt");
-    let judged = place.shell(printed_command(&report, "coordinator evaluate"));
-    assert_contains(&judged.stdout, "Pass@1: 100.00% (1/1)");
-    assert_eq!(summary(&place)["provenance"]["model"], "mine");
-}
-
-#[test]
-fn command_is_left_out_if_checkers_cannot_help() {
-    for (answer, flags) in [
-        ("```python\nprint(-2, 3)\n```", ""),
-        ("```python\nprint(1 / 0)\n```", ""),
-        (OTHER_ANSWER, "--ids unlisted"),
-        (OTHER_ANSWER, "--comparator exact"),
-    ] {
-        let place = place();
-        run(
-            &place,
-            &server(answer),
-            &format!("{OFFICIAL} --method direct {flags}"),
-        );
-        let report = file(&place, "REPORT.txt");
-        assert!(!report.contains("code_contests:checked"), "{report}");
-    }
+    assert_contains(&ran.stdout, "  - 官方评测: 0.00% (0/3)");
 }
 
 #[test]
@@ -224,7 +339,7 @@ fn list_of_faulty_problems_changes_no_fingerprint() {
 fn unlisted_problem_quotes_its_statement_unless_it_has_a_checker() {
     let place = place();
     let server = server(OTHER_ANSWER);
-    run(&place, &server, &format!("{OFFICIAL} --method direct"));
+    run(&place, &server, &format!("{DEFAULT} --method direct"));
 
     let quote = "The statement says “If there are <several>, print any”, so several answers may be right";
     let quotes = [1, 2, 3].map(|problem| show(&place, problem).contains(quote));
@@ -241,7 +356,7 @@ fn unlisted_problem_quotes_its_statement_unless_it_has_a_checker() {
     run(
         &place,
         &server,
-        &format!("{OFFICIAL} --method direct --checkers c"),
+        &format!("{DEFAULT} --method direct --checkers c"),
     );
     let shown = show(&place, 2);
     assert!(
@@ -251,20 +366,12 @@ fn unlisted_problem_quotes_its_statement_unless_it_has_a_checker() {
 }
 
 #[test]
-fn exported_variant_keeps_its_checkers() {
+fn exported_benchmark_keeps_its_checkers() {
     let place = place();
     run_coordinator(&place, 0, "dataset export code_contests copy");
-    let flags = "--benchmark copy:checked --problems p.jsonl --method direct";
-    let server = server(OTHER_ANSWER);
-    run(&place, &server, flags);
-    assert_eq!(summary(&place)["passed"], 1);
-
-    let ran = run(&place, &server, &format!("{flags} --comparator tokens"));
-    assert_contains(&ran.stderr, "`--comparator` replaces the variant's checkers");
-    assert_eq!(summary(&place)["passed"], 0);
-    let report = file(&place, "REPORT.txt");
-    assert_contains(&report, "none of them is used");
-    assert!(!report.contains("own checkers"), "{report}");
+    let flags = "--benchmark copy --problems p.jsonl --method direct";
+    let ran = run(&place, &server(OTHER_ANSWER), flags);
+    assert_contains(&ran.stdout, BOTH_SCORES);
 
     write(&place, "copy/checkers/1594_A.py", "\n");
     let refused = run_coordinator(&place, 1, &format!("run --model reference {flags}"));
@@ -272,6 +379,26 @@ fn exported_variant_keeps_its_checkers() {
         &refused.stderr,
         "expected a Python file that is not empty, found `checkers/1594_A.py`",
     );
+}
+
+#[test]
+fn checker_of_a_variant_replaces_the_comparator() {
+    let place = place();
+    let manifest =
+        "extends = \"code_contests\"\n[variants.own]\nfiles = [\"p.jsonl\"]\ncheckers = \"list.toml\"";
+    write(&place, "mine/benchmark.toml", manifest);
+    write(&place, "mine/list.toml", "problems = { silent = \"never.py\" }");
+    write(&place, "mine/never.py", "raise SystemExit('no')");
+    let flags = "--benchmark mine:own --problems p.jsonl --method direct";
+    let server = server("```python\nprint(-2, 3)\n```");
+
+    run(&place, &server, flags);
+    assert_eq!(summary(&place)["passed"], 2);
+
+    let ran = run(&place, &server, &format!("{flags} --comparator tokens"));
+    assert_contains(&ran.stderr, "`--comparator` replaces the variant's checkers");
+    assert_eq!(summary(&place)["passed"], 3);
+    assert_contains(&file(&place, "REPORT.txt"), "none of them is used");
 }
 
 #[test]
@@ -286,7 +413,7 @@ fn downloaded_checkers_need_no_testlib() {
 }
 
 #[test]
-fn fleet_gives_the_command_and_judges_with_checkers() {
+fn fleet_gives_both_scores() {
     let server = server(OTHER_ANSWER);
     server.set_models(&["m"]);
     let mut fleet = Fleet::start_in(place(), &[], &[]);
@@ -304,14 +431,9 @@ fn fleet_gives_the_command_and_judges_with_checkers() {
     let submit = "submit --model m --method direct --name sums --wait --lang en";
     let official = client(&format!("{submit} {OFFICIAL}"));
     assert_contains(&official.stdout, "Pass@1: 0.00% (0/3)");
-    assert_contains(&file(&fleet.place, "REPORT.txt"), CHECKED);
 
-    let evaluate = format!("evaluate --samples {} {CHECKED}", run_dir(&fleet.place));
-    run_coordinator(&fleet.place, 0, &evaluate);
-    assert_contains(&file(&fleet.place, "REPORT.txt"), "Pass@1: 33.33% (1/3)");
-    assert_eq!(summary(&fleet.place)["provenance"]["model"], "m");
-
-    let checked = client(&format!("{submit} {CHECKED}"));
-    assert_contains(&checked.stdout, "Pass@1: 33.33% (1/3)");
+    let both = client(&format!("{submit} {DEFAULT}"));
+    assert_contains(&both.stdout, BOTH_SCORES);
+    assert_contains(&file(&fleet.place, "REPORT.txt"), BOTH_SCORES);
     assert_eq!(server.calls_n(), 3);
 }

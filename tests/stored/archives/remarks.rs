@@ -1,8 +1,8 @@
 //! Continues the runs of the archive cec10de. Their stored remarks must keep their effect, and their stored verdicts and
 //! rules must stay.
 //!
-//! Nothing here depends on the wording of a remark, or on how a new run of `code_contests` is judged. A call is named by
-//! the label that the archive's server logs: `MODEL N STEP LIMIT`.
+//! Nothing here depends on the wording of a remark. A call is named by the label that the archive's server logs:
+//! `MODEL N STEP LIMIT`.
 
 mod contests;
 mod fleet;

@@ -68,6 +68,7 @@ pub(crate) fn evaluation(program: &str, tests: &Arc<TestSet>, start: StartMode) 
                 timeouts_max: 3,
                 ..CaseRules::default()
             },
+            statement_rule: None,
             output_chars: 2_000,
             full_output: false,
             task: TaskType::Stdio,

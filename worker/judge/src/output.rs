@@ -28,7 +28,7 @@ pub(crate) enum OutputReader<'e> {
         comparison: OutputComparison<'e>,
         clip: ClipCollector,
     },
-    /// Buffers a program's output for a checker, up to the sandbox's output limit.
+    /// Buffers a program's output for a checker or a statement rule, up to the sandbox's output limit.
     Checked { kept: Vec<u8>, clip: ClipCollector },
     /// Parses a function driver's report.
     Function(DriverReport),
@@ -41,7 +41,7 @@ pub(crate) enum OutputReader<'e> {
 pub(crate) enum ReadResult {
     /// The comparison is complete.
     Output(OutputMatch),
-    /// A checker must judge this output.
+    /// A checker or a statement rule may have to judge this output.
     Kept(Vec<u8>),
     /// A function task's test code failed for the given reason. The program is not at fault.
     InvalidCase(String),
@@ -67,9 +67,10 @@ impl<'e> OutputReader<'e> {
         }
 
         let clip = ClipCollector::new(work.collected_chars());
+        let has_second_rule = work.statement_rule_for(case.tier).is_some();
         match OutputComparison::new(work.comparator, &case.expected) {
-            Some(comparison) => Self::Program { comparison, clip },
-            None => Self::Checked {
+            Some(comparison) if !has_second_rule => Self::Program { comparison, clip },
+            Some(_) | None => Self::Checked {
                 kept: Vec::new(),
                 clip,
             },

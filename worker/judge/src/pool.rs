@@ -339,6 +339,7 @@ impl SandboxPool {
 
         async move {
             evaluation.check_harness()?;
+            evaluation.fit_comparator();
             let package = evaluation.load_package()?;
 
             let program = Digest::compute(&evaluation.program);

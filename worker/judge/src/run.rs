@@ -439,8 +439,16 @@ impl JudgeTask<'_> {
 
         self.reject_starved(&end)?;
         let (read, stdout) = reader.finish();
+        let test = self.test(step);
+        let mut is_unofficial = false;
         let (output, assessment) = match read {
             ReadResult::Output(_) if stopped_as_wrong => (OutputMatch::StoppedAsWrong, None),
+            ReadResult::Kept(output) if self.passes_comparator(test, &output) => (OutputMatch::Agrees, None),
+            ReadResult::Kept(output) if self.work.statement_rule.is_some() => {
+                let decision = self.check(sandboxes, step.case, test, &end, &output)?;
+                is_unofficial = decision.0 == OutputMatch::Agrees;
+                decision
+            }
             read => self.assess_output(sandboxes, step, &end, read)?,
         };
 
@@ -457,6 +465,7 @@ impl JudgeTask<'_> {
             looks_uncompiled: tools.is_none() && looks_uncompiled(&end),
             result: CaseResult {
                 assessment,
+                is_unofficial,
                 ..self.result(step.case, &end, output, stdout)
             },
         })
@@ -610,6 +619,7 @@ impl JudgeTask<'_> {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         }
     }
 }

@@ -278,6 +278,7 @@ fn evaluation(
         limits: line.limits,
         comparator,
         case_rules: CaseRules::default(),
+        statement_rule: None,
         output_chars: OUTPUT_CHARS,
         full_output: false,
         task: line.task.by_digest(),
@@ -418,6 +419,7 @@ mod tests {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         };
         let id = serde_json::json!("x");
         let text = serde_json::to_string(&judged(&id, &result, Isolation::FullNocg)).unwrap();

@@ -200,14 +200,23 @@ fn own_cases(tests: Vec<Value>, answer: &str, task: &SessionTask) -> Result<Test
             (_, true) => return Err(invalid_test(index, "the strings `input` and `output`")),
             (_, false) => return Err(invalid_test(index, "the string `code`")),
         };
+
+        // A method may pass public tests among its own. Only a statement rule needs to know them.
+        let is_public = task.has_statement_rule && is_public_test(&input, &expected, task);
         cases.push(Case {
-            tier: Tier::Generated,
+            tier: if is_public { Tier::Public } else { Tier::Generated },
             input: input.into(),
             expected: expected.into(),
         });
     }
 
     Ok(TestSet { cases })
+}
+
+fn is_public_test(input: &str, expected: &str, task: &SessionTask) -> bool {
+    let is_same = |public: &Bytes, text: &str| public.trim_ascii_end() == text.trim_ascii_end().as_bytes();
+    let mut public_cases = task.public_cases.cases.iter();
+    public_cases.any(|case| is_same(&case.input, input) && is_same(&case.expected, expected))
 }
 
 fn invalid_test(index: usize, fields: &str) -> RequestRefusal {

@@ -210,6 +210,7 @@ mod tests {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         }
     }
 

@@ -68,6 +68,8 @@ pub struct SessionTask {
     pub task_type: TaskType,
     /// Whether the problem's package has the entry point, and calls the answer's functions.
     pub has_driver: bool,
+    /// Whether a statement rule judges the problem's public tests.
+    pub has_statement_rule: bool,
     /// Set if the model is a base model, in which case the method, the tester and the templates are unused.
     pub completion: Option<CompletionTask>,
 }
@@ -87,6 +89,7 @@ impl SessionTask {
             },
             task_type: work.task.clone(),
             has_driver: work.has_driver,
+            has_statement_rule: work.has_statement_rule,
             completion: None,
         }
     }

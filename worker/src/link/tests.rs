@@ -297,6 +297,7 @@ fn grant(seq: u64) -> JobGrant {
                 timeouts_max: 3,
                 ..CaseRules::default()
             },
+            statement_rule: None,
             output_chars: 100,
             full_output: false,
             task: TaskType::Stdio,

@@ -17,12 +17,12 @@ use roundhouse_answers::extraction::{UNSEPARATED, without_thinking};
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
 use roundhouse_dataset::sent::{self, SentRow};
-use roundhouse_dataset::{RowError, RowLayout, UnpackedProblem};
+use roundhouse_dataset::{Benchmark, RowError, RowLayout, UnpackedProblem};
 use roundhouse_judge::LoadedEvaluation;
 use roundhouse_judge::language::Interpreter;
 use roundhouse_proto::checker::{self, TESTLIB};
 use roundhouse_proto::lru_cache::LruCache;
-use roundhouse_proto::run::benchmark::ScoreTiers;
+use roundhouse_proto::run::benchmark::NamedScores;
 use roundhouse_proto::run::judging::limits_of;
 use roundhouse_proto::{Comparator, Digest, EvaluationSettings, FinishReason, Limits, ProblemSpec};
 
@@ -76,7 +76,7 @@ struct PreparedRow {
     settings: EvaluationSettings,
     /// Whether a program can forge its result.
     is_joined: bool,
-    scores: ScoreTiers,
+    scores: NamedScores,
     warnings: Vec<String>,
 }
 
@@ -186,11 +186,20 @@ impl AnswerParser {
         let problem = &unpacked.problem;
         let choices = &request.choices;
 
-        let rule = self.rule(&layout, unpacked, choices.comparator).map_err(refuse)?;
+        let benchmark = request.benchmark.or_else(|| Benchmark::with_layout(&layout));
+        let rule = self
+            .rule(&request, benchmark, &layout, unpacked)
+            .map_err(refuse)?;
+        let comparator = rule.comparator;
+        // Every row of such a benchmark has the score, so that a client can add it up.
+        let has_official_score = choices.comparator.is_none()
+            && comparator == layout.comparator
+            && benchmark.is_some_and(|benchmark| benchmark.has_statement_rules(None));
         let prepared = PreparedProblem::new(problem, rule, &choices.tiers);
         check_problem(&request, &layout, unpacked, &prepared.spec).map_err(refuse)?;
 
         let mut settings = choices.settings(&layout);
+        settings.comparator = comparator;
         settings.execution.start = self.offer.start;
         settings.execution.reuse = self.offer.reuses_reports;
         self.check_limits(limits_of(&settings, &prepared.spec))
@@ -205,7 +214,10 @@ impl AnswerParser {
         Ok(Arc::new(PreparedRow {
             problem: prepared,
             is_joined: unpacked.is_joined(),
-            scores: layout.rules(&choices.tiers).scores,
+            scores: NamedScores {
+                tiers: layout.rules(&choices.tiers).scores,
+                has_official: has_official_score,
+            },
             warnings,
             layout,
             choices: request.choices,
@@ -248,12 +260,23 @@ impl AnswerParser {
 
     fn rule(
         &self,
-        layout: &RowLayout,
+        request: &JudgeRequest,
+        benchmark: Option<&Benchmark>,
+        layout: &Arc<RowLayout>,
         unpacked: &UnpackedProblem,
-        chosen: Option<Comparator>,
     ) -> Result<ProblemRule, String> {
-        let chosen = chosen.map(|comparator| (comparator, None));
-        let rule = ProblemRule::resolve(layout, unpacked, chosen, layout.comparator, read_checker)?;
+        let id = unpacked.problem.source_id.as_str();
+        let chosen = request.choices.comparator.map(|comparator| (comparator, None));
+        let usual = match request.benchmark {
+            Some(_) => request
+                .protocol
+                .and_then(|protocol| protocol.comparator)
+                .unwrap_or(layout.comparator),
+            None => Benchmark::comparator_for_recognised(layout, std::iter::once(id)),
+        };
+        // A single row does not show its variant.
+        let listed = benchmark.and_then(|benchmark| benchmark.statement_rule_of(None, id));
+        let rule = ProblemRule::resolve(layout, unpacked, chosen, usual, listed, read_checker)?;
 
         match rule.comparator.language() {
             Some(language) if !self.offer.languages.contains(&language) => Err(format!(

@@ -172,7 +172,7 @@ impl BenchmarkRoute {
                 Payload::Inline(program) => program.clone(),
                 Payload::Blob(digest) => benchmark.blob(*digest)?,
             };
-            let checker = match work.comparator.checker() {
+            let checker = match work.final_comparator().checker() {
                 Some(digest) => Some(benchmark.blob(digest)?),
                 None => None,
             };

@@ -152,6 +152,7 @@ impl SubmittedProgram {
                 stop_on_first_failure,
                 ..CaseRules::default()
             },
+            statement_rule: None,
             output_chars: OUTPUT_BYTES_MAX / u32::try_from(cases.len()).unwrap_or(u32::MAX),
             full_output: false,
             task: roundhouse_proto::TaskType::Stdio,

@@ -164,7 +164,7 @@ impl JudgingResources {
         };
         let (program, tests) =
             tokio::try_join!(blobs.load(&work.program), self.test_sets.find(work.tests, load))?;
-        let checker = match work.comparator.checker() {
+        let checker = match work.final_comparator().checker() {
             Some(program) => Some(blobs.fetch(program).await?),
             None => None,
         };

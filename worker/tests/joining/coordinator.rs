@@ -342,6 +342,7 @@ pub(crate) fn session(seq: u64, endpoint: Option<&str>) -> JobGrant {
             failed_tries: None,
             raised_models: Vec::new(),
             has_driver: false,
+            has_statement_rule: false,
             parts: None,
             earlier_replies: None,
             completion: None,

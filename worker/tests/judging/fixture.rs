@@ -77,6 +77,7 @@ pub(crate) fn work(tests: &TestSet, start: StartMode) -> EvaluateWork {
             timeouts_max: 3,
             ..CaseRules::default()
         },
+        statement_rule: None,
         output_chars: OUTPUT_CHARS,
         full_output: false,
         task: TaskType::Stdio,

@@ -118,16 +118,51 @@ fn corrected_protocols_do_not_change_rewards() {
     let tests = json!({"inputs": ["\n"], "outputs": ["Yes\n"]}).to_string();
     let apps = json!({"id": 0, "question": "Print Yes.", "input_output": tests});
     let without_import = answer(&function, "def root(x): return math.isqrt(x)");
+    let capitals = with(answer(&apps, "print('YES')"), "benchmark", "apps");
     assert_verdicts(
         &service,
         &[
             (with(without_import, "benchmark", "humaneval+"), "true AC: AC AC"),
-            (
-                with(answer(&apps, "print('YES')"), "benchmark", "apps"),
-                "true AC: AC",
-            ),
+            (with(capitals.clone(), "reward", true), "true AC: AC"),
+            (capitals, "false WA: WA"),
         ],
     );
+}
+
+#[test]
+fn statement_rule_decides_and_official_is_a_score() {
+    let row = json!({
+        "name": "1594_A. Consecutive Sum Riddle", "description": "Find a range with the sum n.",
+        "private_tests": {"input": ["1\n3\n"], "output": ["-2 3\n"]},
+    });
+    let other_range = answer(&row, "print(1, 2)");
+    let cases = [
+        (answer(&row, "print(-2, 3)"), "true AC: AC"),
+        (other_range.clone(), "true AC: AC"),
+        (answer(&row, "print(1, 3)"), "false WA: WA"),
+        (with(other_range.clone(), "reward", true), "true AC: AC"),
+        (with(other_range, "comparator", "code-contests"), "false WA: WA"),
+    ];
+
+    let replies = assert_verdicts(&service(&["--slots", "1"]), &cases);
+    let official: Vec<Option<bool>> = replies
+        .iter()
+        .map(|reply| reply["scores"]["official"].as_bool())
+        .collect();
+    assert_eq!(official, [Some(true), Some(false), Some(false), None, None]);
+}
+
+#[test]
+fn own_row_is_compared_strictly() {
+    let row = json!({"problem_id": "shout", "description": "Shout.", "all_test_cases": {"inputs": ["a"], "outputs": ["A"]}});
+    let echo = answer(&row, "print(input())");
+    let cases = [
+        (echo.clone(), "false WA: WA"),
+        (with(echo, "benchmark", "code_contests"), "true AC: AC"),
+    ];
+
+    let replies = assert_verdicts(&service(&["--slots", "1"]), &cases);
+    assert_eq!(replies[0]["scores"], json!({}));
 }
 
 #[test]

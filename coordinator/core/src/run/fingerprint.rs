@@ -82,6 +82,7 @@ impl RunFingerprints {
         if problem.public_cases.is_none() {
             fingerprints.asked.parts.remove("checkers");
             fingerprints.asked.parts.remove("sample-checkers");
+            fingerprints.asked.parts.remove("statement-rules");
         }
         fingerprints.asked.digest()
     }

@@ -486,6 +486,7 @@ pub(crate) fn session_work(spec: &RunSpec, problem: u32) -> GenerateWork {
         failed_tries: None,
         raised_models: Vec::new(),
         has_driver: false,
+        has_statement_rule: false,
         parts: None,
         earlier_replies: None,
         completion: None,
@@ -539,6 +540,7 @@ pub(crate) fn final_grant(spec: &RunSpec, problem: u32, lease: LeaseId, attempt:
             stop_on_first_failure: true,
             ..CaseRules::default()
         },
+        statement_rule: None,
         output_chars: 1_000,
         full_output: false,
         task: TaskType::Stdio,
@@ -564,6 +566,7 @@ pub(crate) fn tests_grant(
             timeouts_max: 3,
             ..CaseRules::default()
         },
+        statement_rule: None,
         output_chars: 1_000,
         full_output: false,
         task: TaskType::Stdio,

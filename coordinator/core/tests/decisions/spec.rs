@@ -63,6 +63,7 @@ fn problem(position: u32) -> ProblemSpec {
         recording: None,
         given: None,
         comparator: None,
+        statement_rule: None,
         lacks_interactor: false,
         parts: None,
         points_max: None,

@@ -41,7 +41,6 @@ pub struct FailureTally {
     causes: BTreeMap<FailureCause, usize>,
     exceptions: BTreeMap<String, usize>,
     failed_imports: usize,
-    several_answers: usize,
     /// The failures that may be early, keyed by the form of their message.
     groups: BTreeMap<String, FailureGroup>,
 }
@@ -88,9 +87,6 @@ impl FailureTally {
 
         *self.causes.entry(failure.cause).or_default() += 1;
         self.failed_imports += usize::from(report.is_some_and(has_failed_import));
-        if failure.cause == FailureCause::WrongResult && has_checker_in_other_variant(run, spec) {
-            self.several_answers += 1;
-        }
         if failure.cause == FailureCause::Crash {
             let name = messages::exception_name(&failure.message);
             *self.exceptions.entry(name.to_owned()).or_default() += 1;
@@ -128,7 +124,6 @@ impl FailureTally {
             exceptions,
             early,
             failed_imports: self.failed_imports,
-            several_answers: self.several_answers,
             warning: self.warning(run, percent(early as f64, self.total as f64)),
         }
     }
@@ -201,12 +196,6 @@ impl FailureTally {
             UNUSUAL_PERCENT
         }
     }
-}
-
-fn has_checker_in_other_variant(run: &RunSpec, spec: &ProblemSpec) -> bool {
-    let rules = &run.data_set.benchmark;
-    let variant = rules.variant_with_checkers.as_ref();
-    variant.is_some_and(|variant| variant.problems.contains(&spec.source_id))
 }
 
 fn samples_of(groups: &[&FailureGroup]) -> usize {

@@ -241,9 +241,11 @@ fn would_change_run(setting: &Setting, run: &Provenance) -> bool {
         "method" => run.external_method.is_some(),
         // The flag prevents a call from being repeated with a higher limit to leave room for reasoning.
         "max-tokens" => run.repeat_rules == RepeatRules::DefaultLimit,
-        // The flag disables the data set's checkers, and the validators and points of packages.
+        // The flag disables the data set's checkers and statement rules, and the validators and points of packages.
         "comparator" => {
-            has_checkers_of_data_set(run) || run.checkers.values().any(|rule| is_package_rule(rule))
+            !run.statement_rules.is_empty()
+                || has_checkers_of_data_set(run)
+                || run.checkers.values().any(|rule| is_package_rule(rule))
         }
         _ => false,
     }

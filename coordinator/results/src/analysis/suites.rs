@@ -1,10 +1,10 @@
-//! A benchmark's named scores. Each score counts the programs that pass all tests in a given set of tiers.
+//! A run's named scores. Each counts the programs that pass all tests in a set of tiers, or that pass officially.
 
 use std::collections::BTreeMap;
 
 use roundhouse_core::run::RunSpec;
-use roundhouse_proto::run::benchmark::ScoreTiers;
-use roundhouse_proto::{CaseResult, ProblemSpec};
+use roundhouse_proto::run::benchmark::{NamedScores, OFFICIAL_SCORE};
+use roundhouse_proto::{EvaluationReport, ProblemSpec};
 use roundhouse_text::number::percent;
 
 use crate::model::scores::{SuiteScore, SuiteScores};
@@ -12,36 +12,45 @@ use crate::model::scores::{SuiteScore, SuiteScores};
 /// Accumulates the number of passing programs per score as reports are read.
 #[derive(Default)]
 pub(super) struct SuitesCount {
-    scores: ScoreTiers,
+    scores: NamedScores,
     passed: BTreeMap<String, usize>,
 }
 
 impl SuitesCount {
     pub(super) fn new(spec: &RunSpec) -> Self {
+        let scores = spec.named_scores();
+        let official = scores.has_official.then(|| OFFICIAL_SCORE.to_owned());
+        let names = scores.tiers.keys().cloned().chain(official);
+
         Self {
-            scores: spec.data_set.benchmark.scores.clone(),
-            passed: BTreeMap::new(),
+            passed: names.map(|name| (name, 0)).collect(),
+            scores,
         }
     }
 
-    /// Counts one program. `cases` come from its evaluation report, and are empty if there is no report.
-    pub(super) fn add(&mut self, spec: &ProblemSpec, cases: &[CaseResult]) {
-        for (name, tiers) in &self.scores {
-            *self.passed.entry(name.clone()).or_default() += usize::from(spec.passes(tiers, cases));
+    /// Counts one program.
+    pub(super) fn add(&mut self, spec: &ProblemSpec, report: Option<&EvaluationReport>) {
+        let earned = self.scores.earned_by(spec, report);
+        for (name, passed) in &mut self.passed {
+            *passed += usize::from(earned[name.as_str()]);
         }
     }
 
-    /// Returns the scores out of `total` programs, or `None` if the benchmark defines no named scores.
+    /// Returns the scores out of `total` programs, or `None` if the run has no named scores.
     pub(super) fn finish(&self, total: usize) -> Option<SuiteScores> {
-        if self.scores.is_empty() {
+        if self.passed.is_empty() {
             return None;
         }
 
-        let suite = |name: &String| {
-            let passed = self.passed.get(name).copied().unwrap_or(0);
-            let rate = percent(passed as f64, total as f64);
-            (name.clone(), SuiteScore { passed, total, rate })
+        let suite = |(name, &passed): (&String, &usize)| {
+            let score = SuiteScore {
+                passed,
+                total,
+                rate: percent(passed as f64, total as f64),
+                by_official_judge: self.scores.has_official && name == OFFICIAL_SCORE,
+            };
+            (name.clone(), score)
         };
-        Some(self.scores.keys().map(suite).collect())
+        Some(self.passed.iter().map(suite).collect())
     }
 }

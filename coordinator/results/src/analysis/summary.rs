@@ -141,7 +141,7 @@ impl EvaluationTotals {
         self.points.add(run, spec, problem, report);
 
         let cases = report.map_or(&[][..], |report| &report.cases);
-        self.suites.add(spec, cases);
+        self.suites.add(spec, report);
         self.add_tiers(spec, cases);
 
         if let Some(report) = report {
@@ -247,6 +247,7 @@ pub(crate) fn result(
         points: None,
         points_max: spec.points_max,
         groups: Vec::new(),
+        passed_official: None,
         passed_public: None,
         public_score: None,
         examples_unjudged: has_unjudged_examples(&run.spec, spec, problem),

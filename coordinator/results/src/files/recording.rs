@@ -22,6 +22,7 @@ use std::path::{Path, PathBuf};
 
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::summary::RunSummary;
+use roundhouse_proto::run::benchmark::ComparatorOrigin;
 use roundhouse_proto::{
     Completion, Digest, ExtractionRule, ExtractionVersion, FinalChoice, FinishReason, GenerationMethod,
     RemarkForm, RepeatRules, Sampling, SessionSettings, Speaker, StopReason, TesterMode, Usage, is_default,
@@ -57,6 +58,9 @@ pub struct RecordingHeader {
     /// The published wording of the prompts, if they had one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wording: Option<String>,
+    /// Who had chosen how outputs were compared.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub comparator_origin: ComparatorOrigin,
     /// The data set.
     pub data_set: RecordedDataSet,
     /// The session settings.
@@ -238,6 +242,7 @@ impl RecordingPlan {
             model: own_name(&session.model),
             model_for: own_names(&session.model_for),
             wording: spec.data_set.benchmark.wording.clone(),
+            comparator_origin: spec.data_set.benchmark.comparator_origin,
             data_set: RecordedDataSet {
                 name: spec.data_set.name.clone(),
                 sha256: spec.data_set.sha256,
@@ -278,6 +283,7 @@ impl RecordingPlan {
             SummaryError::Shape(source) => shape(source),
             SummaryError::Newer { found } => RecordingError::Newer { path: path(), found },
         })?;
+        let comparator_origin = file.summary.rules().comparator_origin;
         let provenance = serde_json::to_value(&file.summary.provenance).map_err(shape)?;
         let wording = provenance
             .pointer("/data_set/benchmark/wording")
@@ -314,6 +320,7 @@ impl RecordingPlan {
                 model: own_name(&provenance.model),
                 model_for: own_names(&provenance.model_for),
                 wording,
+                comparator_origin,
                 data_set: provenance.data_set,
                 settings: provenance.settings,
             },

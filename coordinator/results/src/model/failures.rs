@@ -36,9 +36,6 @@ pub struct FailureSummary {
     /// The number of samples that could not import a library.
     #[serde(skip_serializing_if = "is_default")]
     pub failed_imports: usize,
-    /// The number of samples with a wrong result on a problem for which another variant has a checker.
-    #[serde(skip_serializing_if = "is_default")]
-    pub several_answers: usize,
     /// Present if there are unusually many of them.
     #[serde(skip_serializing_if = "is_default")]
     pub warning: Option<FailureWarning>,
@@ -51,15 +48,6 @@ impl FailureSummary {
             .as_ref()
             .is_some_and(|warning| warning.remedy == remedy)
     }
-}
-
-/// A run's wrong answers to problems that accept several, if a variant of its benchmark has checkers for those.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SeveralAnswers {
-    /// The number of samples with such a wrong answer.
-    pub(crate) samples: usize,
-    /// The shell command that judges all of the run's answers with the checkers.
-    pub(crate) command: String,
 }
 
 /// How many samples crashed with one exception.

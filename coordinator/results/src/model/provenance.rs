@@ -109,6 +109,9 @@ pub(crate) struct Provenance {
     /// The checkers and interactors that override `comparator`, keyed by problem id.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) checkers: BTreeMap<String, String>,
+    /// The rules for the outputs that `comparator` rejects, keyed by problem id.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) statement_rules: BTreeMap<String, String>,
     pub(crate) tests: Vec<String>,
     pub(crate) limits: Limits,
     /// The time limit, as written on the command line. If it is `problem`, each result lists its own limit.
@@ -150,9 +153,10 @@ pub(crate) struct RoundTests {
 }
 
 impl Provenance {
-    /// Returns the comparator or checker that judged the outputs of the problem with this id.
-    pub(crate) fn comparator_for(&self, id: &str) -> &str {
-        self.checkers.get(id).unwrap_or(&self.comparator)
+    /// Returns the comparator or checker that judged the outputs of the problem with this id, and its statement rule.
+    pub(crate) fn comparator_for(&self, id: &str) -> (&String, Option<&String>) {
+        let comparator = self.checkers.get(id).unwrap_or(&self.comparator);
+        (comparator, self.statement_rules.get(id))
     }
 
     /// Builds the part of the provenance that is known before the run begins.
@@ -175,6 +179,11 @@ impl Provenance {
             .problems
             .iter()
             .filter_map(|problem| Some((problem.source_id.clone(), problem.comparator?.to_string())))
+            .collect();
+        let statement_rules = spec
+            .problems
+            .iter()
+            .filter_map(|problem| Some((problem.source_id.clone(), problem.statement_rule?.to_string())))
             .collect();
 
         Self {
@@ -213,6 +222,7 @@ impl Provenance {
             },
             comparator: evaluation.comparator.to_string(),
             checkers,
+            statement_rules,
             tests: evaluation.tiers.iter().map(ToString::to_string).collect(),
             limits: evaluation.limits,
             time_limit: TimeLimit::from_settings(evaluation).to_string(),

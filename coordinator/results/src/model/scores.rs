@@ -14,6 +14,9 @@ pub struct SuiteScore {
     pub(crate) total: usize,
     /// The pass rate as a percentage, like `pass_at_1`.
     pub(crate) rate: f64,
+    /// Whether this is the official judge's score, and not one that the benchmark defines by tiers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) by_official_judge: bool,
 }
 
 /// Pass@1 of the problems in a split, of a difficulty, or both.

@@ -30,7 +30,8 @@ use super::method_faults::MethodFaults;
 use super::provenance::Provenance;
 use super::retry::{RetryPoint, SampleCost};
 use super::scores::{
-    CategoryScore, HarnessIdioms, JudgeableCounts, MeanPoints, RoundResult, RoundStatistics, SuiteScores,
+    CategoryScore, HarnessIdioms, JudgeableCounts, MeanPoints, RoundResult, RoundStatistics, SuiteScore,
+    SuiteScores,
 };
 use super::stages::FIRST_STAGE;
 use super::test_caveats::TestCaveats;
@@ -45,6 +46,14 @@ pub const NOT_JUDGEABLE: &str = "not_judgeable";
 pub const SCHEMA_VERSION: u64 = 1;
 
 impl SummaryDocument {
+    /// Returns the official judge's score, if Pass@1 follows statement rules.
+    pub(crate) fn official_score(&self) -> Option<&SuiteScore> {
+        self.suites
+            .as_ref()?
+            .values()
+            .find(|score| score.by_official_judge)
+    }
+
     /// Whether the run has a score. An unjudged run has none, and neither has a later stage of a baseline.
     pub fn has_score(&self) -> bool {
         !self.unjudged && self.stage.is_none()
@@ -447,6 +456,9 @@ pub(crate) struct ProblemResult {
     pub(crate) points_max: Option<f64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) groups: Vec<GroupPoints>,
+    /// Whether the official judge passes it too. Present only if the run has that score.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) passed_official: Option<bool>,
     /// `None` if the sample has no verdict, or was judged on no public test.
     pub(crate) passed_public: Option<bool>,
     /// The share of the public marks, from 0 to 1. Present only if the program has points and public tests.
@@ -569,6 +581,11 @@ impl SampleOutcome {
 }
 
 impl ProblemResult {
+    /// Whether the official judge passes the sample.
+    pub(crate) fn passes_officially(&self) -> bool {
+        self.passed_official.unwrap_or(self.passed)
+    }
+
     pub(crate) fn outcome(&self) -> SampleOutcome {
         self.outcome.unwrap_or_default()
     }

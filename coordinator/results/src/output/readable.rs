@@ -9,7 +9,6 @@ use roundhouse_text::number::{self, PassStatus, accuracy, seconds, thousands};
 
 use crate::files::summary::{SummaryError, SummaryFile};
 use crate::model::caveat::{Caveat, CaveatKind};
-use crate::model::failures::SeveralAnswers;
 use crate::model::scores::JudgeableCounts;
 use crate::model::subject::RunSubject;
 use crate::model::summary::{ProblemResult, SampleOutcome, SummaryDocument};
@@ -201,6 +200,9 @@ impl ReportText {
             None if summary.stage.is_some() => self.line(&format!("  - {}", texts.later_stage)),
             None => self.line(&format!("  - {}", texts.unjudged)),
         }
+        if let Some(line) = texts.official_score(summary.suites.as_ref()) {
+            self.line(&line);
+        }
         if let Some(range) = summary.score_range() {
             self.line(&texts.score_range(&range, summary.problem_count()));
         }
@@ -234,11 +236,6 @@ impl ReportText {
         }
         for line in texts.about_problems(&summary.rules()) {
             self.line(&format!("  - {line}"));
-        }
-        if let Some(found) = SeveralAnswers::from_summary(summary, summary.lang) {
-            for line in texts.failures.several_answers(&found) {
-                self.line(&format!("  - {line}"));
-            }
         }
 
         for line in texts.packages.categories(&summary.by_category) {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
+use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::{fill, report_line};
-use crate::model::failures::{FailureCause, FailureRemedy, FailureSummary, SeveralAnswers};
+use crate::model::failures::{FailureCause, FailureRemedy, FailureSummary};
 
 words! {
     /// The messages about failed samples for one language. `{}` is a placeholder for a value.
@@ -26,8 +26,6 @@ words! {
         without_call "{} 个样本没有调用模型" "{} sample{s} made no call to the model",
         several_programs "有 {} 个样本的标准输出里有多个程序, 被评测的可能是草稿" "In {} sample{s}, the method's standard output held several programs, so a draft may have been judged",
         unknown_finish "{} 个回答以未知原因 `{}` 结束, 按完整回答处理; 如果这表示服务器故障, 则得分偏低" "{} answer{s} ended with the unknown reason `{}` and counted as complete. If it means that the server failed, the score is too low",
-        several_answers "{} 个样本在正确答案不唯一的题目上被判为答案错误, 而官方评测只接受其中一个答案" "{} sample{s} got a wrong answer on a problem that has several right answers, of which the official judge accepts only one",
-        use_checkers "用检查器重新评测同样的回答 (不调用模型; 其得分不能与已发表的得分比较): `{}`" "To judge the same answers with checkers, run `{}`. It makes no call, and its score is not comparable with published ones",
         free_choice "题面中写着“{}”, 因此正确答案可能不唯一。此题没有检查器, 正确的程序也可能不通过。" "The statement says “{}”, so several answers may be right. This problem has no checker, so a right program may fail.",
         hint "建议: {}" "Likely remedy: {}",
         more_tokens "用 `--max-tokens N` 提高上限 (推理也计入其中); 如果 transcript.jsonl 中的 token 数少于上限, 则应增大服务器的上下文。对于推理模型, 也可用 `--reasoning-effort none` 关闭推理" "raise the limit with `--max-tokens N`, which includes reasoning; if transcript.jsonl shows fewer tokens than the limit, raise the server's context instead. A thinking model needs fewer tokens with `--reasoning-effort none`",
@@ -53,15 +51,6 @@ impl FailureTexts {
             .map(|(reason, count)| fill(self.unknown_finish, &[count, reason]))
             .map(|line| report_line(&line, MESSAGE_CHARS_MAX))
             .collect()
-    }
-
-    /// Formats the line that counts the wrong answers to problems with several right ones, and the line with the command.
-    pub fn several_answers(&self, found: &SeveralAnswers) -> [String; 2] {
-        let command = report_line(&found.command, NAME_CHARS_MAX);
-        [
-            fill(self.several_answers, &[&found.samples]),
-            fill(self.use_checkers, &[&command]),
-        ]
     }
 
     /// Quotes the sentence with which a statement allows several answers.

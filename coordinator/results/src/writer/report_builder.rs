@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
+use roundhouse_proto::EvaluationReport;
 use roundhouse_proto::{ProblemSpec, QuarantineReason};
 use serde::de::DeserializeOwned;
 
@@ -30,6 +31,7 @@ pub(crate) struct ReportBuilder<'a> {
     run: &'a RunSummary,
     run_dir: &'a str,
     blobs: &'a dyn BlobReader,
+    has_official_score: bool,
     quarantine: BTreeMap<u32, QuarantineReason>,
     /// summary.json. The caller may take its text at any time, since it can be larger than the memory.
     pub(crate) summary: JsonList,
@@ -83,6 +85,7 @@ impl<'a> ReportBuilder<'a> {
             run,
             run_dir,
             blobs,
+            has_official_score: run.spec.named_scores().has_official,
             quarantine: run.spec.not_judgeable(),
             summary,
             checkpoint: checkpoint::begin(&file.summary)?,
@@ -106,6 +109,7 @@ impl<'a> ReportBuilder<'a> {
         let failure = SampleFailure::classify(run, spec, problem, report.as_ref());
         let had_failed_import = failure.is_some() && report.as_ref().is_some_and(has_failed_import);
         let points = points_of(spec, problem, report.as_ref());
+        let passes_officially = report.as_ref().is_some_and(EvaluationReport::passes_officially);
 
         let examples = examples_of(spec, problem, self.blobs)?;
         let public_report = examples.as_ref().or(report.as_ref());
@@ -125,6 +129,7 @@ impl<'a> ReportBuilder<'a> {
             quarantined: self.quarantine.get(&spec.position).map(ToString::to_string),
             points,
             groups: groups.unwrap_or_default(),
+            passed_official: self.has_official_score.then_some(passes_officially),
             passed_public,
             public_score,
             had_failed_import,

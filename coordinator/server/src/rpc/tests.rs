@@ -45,6 +45,7 @@ fn grant(seq: u64, resume: Vec<SessionEvent>) -> JobGrant {
             failed_tries: None,
             raised_models: Vec::new(),
             has_driver: false,
+            has_statement_rule: false,
             parts: None,
             earlier_replies: None,
             completion: None,

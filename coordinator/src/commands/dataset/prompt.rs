@@ -245,6 +245,7 @@ fn task_of(loaded: &LoadedDataset, unpacked: UnpackedProblem, settings: SessionS
         settings,
         task_type: problem.task.by_digest(),
         has_driver: false,
+        has_statement_rule: false,
         completion: None,
         statement: problem.statement,
         parts: Some(parts),

@@ -197,8 +197,9 @@ pub fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
     };
     let protocol = reward_protocol.as_ref().or(origin.protocol);
     let problems = select_problems(args, &loaded, &origin)?;
-    let comparators =
-        printing(|messages| ComparatorRules::read(comparator, checkers, &loaded, protocol, messages))?;
+    let comparators = printing(|messages| {
+        ComparatorRules::read(comparator, checkers, &loaded, &origin, protocol, messages)
+    })?;
     let rule = JudgingRules {
         args,
         comparators,

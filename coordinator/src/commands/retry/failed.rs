@@ -150,7 +150,7 @@ fn retry_spec(parent: RunSpec, positions: &BTreeSet<u32>, started: WallTimestamp
 
     let benchmark = &mut spec.data_set.benchmark;
     let ids: BTreeSet<&String> = spec.problems.iter().map(|problem| &problem.source_id).collect();
-    benchmark.faulty.retain(|id, _| ids.contains(id));
+    benchmark.retain_listed(|id| ids.contains(id));
     benchmark.part = None;
 
     if let Some(departures) = &mut benchmark.departures {

@@ -52,6 +52,8 @@ pub(crate) struct LocalRun<'a> {
 pub(crate) struct ExperimentPart {
     /// The name of the run's directory, and the fingerprints that the run must have.
     pub(crate) run: KnownRun,
+    /// The directory that has all runs of the experiment.
+    pub(crate) experiment_dir: PathBuf,
     /// The directories of the runs from which it takes samples.
     pub(crate) sources: Vec<PathBuf>,
     /// The directories of the runs whose replies its external method may get.

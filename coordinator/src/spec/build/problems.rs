@@ -271,7 +271,7 @@ impl<'a> RunDraft<'a> {
         }
 
         let blobs = &mut self.blobs;
-        if rule.is_own
+        if (rule.is_own || rule.statement_rule.is_some())
             && let Some(text) = &rule.text
         {
             blobs.put(text)?;

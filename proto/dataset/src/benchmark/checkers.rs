@@ -1,4 +1,4 @@
-//! The file that gives some of a variant's problems a Python checker each.
+//! Python checkers for single problems, which a variant's list or the list of faulty problems names.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use super::error::{ManifestError, ensure};
 use super::files::BenchmarkFiles;
 use super::manifest::SpannedString;
 
-/// The checkers of one variant.
+/// The checkers of one list.
 #[derive(Debug, Default)]
-pub(crate) struct VariantCheckers {
+pub(crate) struct PythonCheckers {
     /// The code that is put before each checker, since a worker receives a checker as one text.
     prelude: String,
     /// The code of each checker, by its problem's id.
@@ -29,9 +29,9 @@ struct CheckerList {
     problems: BTreeMap<String, String>,
 }
 
-impl VariantCheckers {
+impl PythonCheckers {
     /// Reads the files of all variants, and returns the checkers of the selected one.
-    pub(super) fn read(
+    pub(super) fn for_variant(
         variants: &BenchmarkVariants,
         files: &mut BenchmarkFiles,
     ) -> Result<Self, ManifestError> {
@@ -40,10 +40,6 @@ impl VariantCheckers {
 
     pub(super) fn is_empty(&self) -> bool {
         self.by_id.is_empty()
-    }
-
-    pub(super) fn has(&self, id: &str) -> bool {
-        self.by_id.contains_key(id)
     }
 
     /// Returns a problem's checker, with the prelude, and the comparator that runs it.
@@ -56,13 +52,23 @@ impl VariantCheckers {
     /// Reads the list that `key` names, and the files that it lists.
     fn read_list(key: &SpannedString, files: &mut BenchmarkFiles) -> Result<Self, ManifestError> {
         let list: CheckerList = files.parsed(key)?;
-        let prelude = match &list.prelude {
+        Self::read(key, list.prelude.as_deref(), list.problems, files)
+    }
+
+    /// Reads the files of the list that `key` names. `paths` has the path of each checker, by its problem's id.
+    pub(super) fn read(
+        key: &SpannedString,
+        prelude: Option<&str>,
+        paths: BTreeMap<String, String>,
+        files: &mut BenchmarkFiles,
+    ) -> Result<Self, ManifestError> {
+        let prelude = match prelude {
             Some(path) => python_file(key, path, files)?,
             None => String::new(),
         };
 
         let mut by_id = BTreeMap::new();
-        for (id, path) in list.problems {
+        for (id, path) in paths {
             let code = python_file(key, &path, files)?;
             let reason = format!("{} and the prelude are larger than 1 MiB", quoted(&path));
             ensure(prelude.len() + code.len() <= CHECKER_BYTES_MAX, key, reason)?;

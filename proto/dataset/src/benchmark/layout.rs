@@ -9,7 +9,7 @@ use roundhouse_proto::run::benchmark::BenchmarkRules;
 use roundhouse_proto::{Comparator, Digest, Language, Limits, TaskType, TestSeparation, Tier};
 
 pub(super) use self::build::{build_all, comparator, time_limit_ms};
-use super::checkers::VariantCheckers;
+use super::checkers::PythonCheckers;
 use super::environment::PythonEnvironment;
 use super::examples::StatementExamples;
 use super::manifest::{FieldKeys, NameList};
@@ -37,10 +37,12 @@ pub struct RowLayout {
     pub has_altered_statements: bool,
     /// The default comparator.
     pub comparator: Comparator,
+    /// Replaces it for rows that were only recognised, unless the benchmark lists one of them as faulty.
+    pub(crate) own_rows_comparator: Option<Comparator>,
     /// The Python checker or interactor for all problems that read stdin, with its source code.
     pub checker: Option<(Comparator, String)>,
     /// The checkers that the variant has for single problems.
-    pub(crate) variant_checkers: VariantCheckers,
+    pub(crate) variant_checkers: PythonCheckers,
     /// The default limits of each test.
     pub limits: Limits,
     /// The most CPU time that a test between rounds gets.
@@ -227,11 +229,6 @@ impl RowLayout {
     /// Whether the variant has checkers for single problems.
     pub fn has_variant_checkers(&self) -> bool {
         !self.variant_checkers.is_empty()
-    }
-
-    /// Whether the variant has a checker for the problem with this id.
-    pub fn has_checker_for(&self, id: &str) -> bool {
-        self.variant_checkers.has(id)
     }
 
     /// Returns the reporting rules for a run that judges these tiers. Scores that need other tiers are omitted.

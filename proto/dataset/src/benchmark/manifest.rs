@@ -134,6 +134,7 @@ pub(super) struct RecognitionRule {
     pub(super) priority: i32,
     #[serde(default)]
     pub(super) suggest_only: bool,
+    pub(super) comparator: Option<SpannedString>,
 }
 
 /// The `[fields]` table.

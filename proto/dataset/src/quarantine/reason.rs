@@ -383,6 +383,7 @@ mod tests {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         }
     }
 

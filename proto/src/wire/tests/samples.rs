@@ -132,6 +132,7 @@ pub(super) fn report() -> EvaluationReport {
         stderr_tail: "Traceback".to_owned(),
         assessment: crate::CheckerFeedback::new("points 0.5".to_owned(), Some("0.5".to_owned())),
         uncopied: (verdict == WrongAnswer).then(|| "an object of class `Money`".to_owned()),
+        is_unofficial: verdict == Verdict::Accepted,
         call: (verdict == WrongAnswer).then(|| {
             Box::new(crate::FailedCall {
                 arguments: "[1], 'a'".to_owned(),
@@ -345,6 +346,7 @@ pub(super) fn generate() -> GenerateWork {
         failed_tries: Some(FAILED_TRIES),
         raised_models: vec!["m".to_owned()],
         has_driver: true,
+        has_statement_rule: true,
         parts: Some(Box::new(crate::ProblemParts {
             question: Digest::compute(b"question"),
             starter_code: Digest::compute(b""),
@@ -384,6 +386,7 @@ pub(super) fn evaluate(comparator: Comparator) -> EvaluateWork {
             timeouts_max: 3,
             stop_on_first_failure: true,
         },
+        statement_rule: None,
         output_chars: 100_000,
         full_output: true,
         task: crate::TaskType::from_entry_point(Some("f".to_owned()), Some(Digest::compute(b"harness")))

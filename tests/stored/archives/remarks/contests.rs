@@ -30,7 +30,7 @@ const CHECKED: ContestVariant = ContestVariant {
     passed_problems: &["sum_0", "1594_A. Consecutive Sum Riddle", "1608_A. Find Array"],
 };
 
-/// Returns the scores of the stored runs only, since a repeated command may add a run that is judged by other rules.
+/// Returns the scores of the stored runs only.
 pub(super) fn finish_local_runs(archive: &UnpackedArchive) -> String {
     let stored_runs = runs_below(&archive.path("contests"));
 
@@ -51,7 +51,8 @@ pub(super) fn finish_local_runs(archive: &UnpackedArchive) -> String {
 }
 
 fn repeat_experiment(archive: &UnpackedArchive, variant: &ContestVariant) {
-    let stored_runs = runs_below(&archive.path("contests").join(variant.name));
+    let experiment = archive.path("contests").join(variant.name);
+    let stored_runs = runs_below(&experiment);
     for run_dir in &stored_runs {
         report_again(archive, run_dir);
     }
@@ -62,13 +63,19 @@ fn repeat_experiment(archive: &UnpackedArchive, variant: &ContestVariant) {
         variant.name
     ));
     assert_labels(&run(archive, &command, 0), &[]);
+    assert_eq!(runs_below(&experiment), stored_runs);
 
-    for run_dir in &stored_runs {
+    // Another selection is a new run, which takes the stored samples and keeps their rules.
+    assert_labels(&run(archive, &format!("{command} --limit 3"), 0), &[]);
+
+    let all_runs = runs_below(&experiment);
+    assert_eq!(all_runs.len(), 2 * stored_runs.len());
+    for run_dir in &all_runs {
         variant.assert_verdicts(run_dir);
     }
 }
 
-/// Starts a new run of each variant with the cache. Only the verdicts of the variant with checkers are known.
+/// Starts a new run of each variant with the cache. Both now have the checkers.
 pub(super) fn use_answer_cache(archive: &UnpackedArchive) {
     for variant in VARIANTS {
         let command = run_command(&format!(
@@ -80,6 +87,7 @@ pub(super) fn use_answer_cache(archive: &UnpackedArchive) {
     }
 
     CHECKED.assert_verdicts(&first_run(archive, "new/contests/checked"));
+    CHECKED.assert_verdicts(&first_run(archive, "new/contests/plain"));
 }
 
 impl ContestVariant {

@@ -71,6 +71,13 @@ impl<'e> OutputComparison<'e> {
         })
     }
 
+    /// Compares a whole output. Returns `None` if the comparator needs a checker.
+    pub(crate) fn accepts(comparator: Comparator, expected: &'e [u8], output: &[u8]) -> Option<bool> {
+        let mut comparison = Self::new(comparator, expected)?;
+        comparison.feed(output);
+        Some(comparison.finish())
+    }
+
     /// Consumes the next chunk, which may end at any byte. Once the outputs differ, further chunks are ignored.
     pub(crate) fn feed(&mut self, chunk: &[u8]) -> MatchStatus {
         let lost = match self {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roundhouse_proto::package::{OUTPUT_BYTES_MAX, PackageRules};
 use roundhouse_proto::work::Priority;
-use roundhouse_proto::{EvaluateWork, Failure, FailureClass, Harness, StartMode, TestSet};
+use roundhouse_proto::{Comparator, EvaluateWork, Failure, FailureClass, Harness, StartMode, TestSet};
 
 use super::cancellation::CancellationHandle;
 use crate::plan::ReportStability;
@@ -25,7 +25,7 @@ pub struct LoadedEvaluation {
     pub program: Bytes,
     /// The test set that `work.tests` refers to.
     pub tests: Arc<TestSet>,
-    /// The source of the checker that `work.comparator` refers to.
+    /// The source of the checker that [`EvaluateWork::final_comparator`] refers to.
     pub checker: Option<Bytes>,
     /// The harness that `work.task` refers to.
     pub harness: Option<Harness>,
@@ -76,6 +76,13 @@ impl LoadedEvaluation {
             ReportStability::Stable
         } else {
             ReportStability::StableVerdict
+        }
+    }
+
+    /// Lets the strict comparator allow rounding errors, if the tests show that the answers are real numbers.
+    pub(super) fn fit_comparator(&mut self) {
+        if let Comparator::Strict { has_fractions } = &mut self.work.comparator {
+            *has_fractions = *has_fractions || self.tests.expects_fractions();
         }
     }
 

@@ -67,6 +67,7 @@ fn evaluation(language: Language) -> LoadedEvaluation {
         },
         comparator: Comparator::Tokens,
         case_rules: CaseRules::default(),
+        statement_rule: None,
         output_chars: 1_000,
         full_output: false,
         task: TaskType::Stdio,

@@ -85,6 +85,7 @@ impl PoolState {
             },
             comparator: Comparator::Any,
             case_rules: CaseRules::default(),
+            statement_rule: None,
             output_chars: OUTPUT_CHARS,
             full_output: false,
             ..judged.work.clone()

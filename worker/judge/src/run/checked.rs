@@ -1,10 +1,11 @@
-//! Test cases that are judged by a checker or an interactor.
+//! Test cases that are judged by a checker, an interactor or a statement rule.
 
 use roundhouse_proto::checker::CheckerKind;
 use roundhouse_proto::{Case, CaseResult, CheckerFeedback, Clip, Verdict};
 use roundhouse_sandbox::{CrossedLimit, RunEnd};
 
 use super::{JudgeTask, looks_uncompiled, run_limits};
+use crate::output::comparator::OutputComparison;
 use crate::output::package;
 use crate::output::verdict::{OutputMatch, verdict_of};
 use crate::plan::step::{CompletedRun, RunStep};
@@ -15,7 +16,12 @@ use crate::sandboxes::runner::{ProgramText, RunError, unjudged};
 use crate::sandboxes::{ThreadSandboxes, ToolchainSandboxes};
 
 impl JudgeTask<'_> {
-    /// Runs the checker on the output. The checker is skipped if the run has already failed for another reason.
+    /// Whether the comparator accepts an output, so that no statement rule has to be asked.
+    pub(super) fn passes_comparator(&self, case: &Case, output: &[u8]) -> bool {
+        OutputComparison::accepts(self.work.comparator, &case.expected, output) == Some(true)
+    }
+
+    /// Applies the checker or the statement rule to the output. Both are skipped if the run has already failed for another reason.
     pub(super) fn check(
         &self,
         sandboxes: &mut ThreadSandboxes,
@@ -26,6 +32,14 @@ impl JudgeTask<'_> {
     ) -> Result<CheckerDecision, RunError> {
         if self.has_failed(end) {
             return Ok((OutputMatch::Differs, None));
+        }
+
+        if let Some(rule) = self.work.statement_rule_for(case.tier) {
+            match OutputComparison::accepts(rule, &case.expected, output) {
+                Some(true) => return Ok((OutputMatch::Agrees, None)),
+                Some(false) => return Ok((OutputMatch::Differs, None)),
+                None => {}
+            }
         }
 
         if let Some(rules) = self.package

@@ -87,7 +87,9 @@ impl<'a> Checker<'a> {
             .and_then(|rules| ValidatorCall::for_case(rules, case));
         let arguments = call.map_or(FILES.to_vec(), ValidatorCall::arguments);
 
-        let parts = judge.checker.and_then(|text| parts(judge.work.comparator, text));
+        let parts = judge
+            .checker
+            .and_then(|text| parts(judge.work.final_comparator(), text));
         let is_wanted = |part: Comparator| part.is_interactive() == (kind == CheckerKind::Interactor);
         let wanted_part = parts
             .into_iter()

@@ -242,6 +242,7 @@ pub(crate) fn work() -> EvaluateWork {
             ..CaseRules::default()
         },
         task: TaskType::Stdio,
+        statement_rule: None,
         output_chars: 100,
         full_output: false,
     }

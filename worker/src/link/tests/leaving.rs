@@ -150,6 +150,7 @@ fn session(seq: u64) -> JobGrant {
             failed_tries: None,
             raised_models: Vec::new(),
             has_driver: false,
+            has_statement_rule: false,
             parts: None,
             earlier_replies: None,
             completion: None,

@@ -3,9 +3,9 @@
 use roundhouse_judge::LoadedEvaluation;
 use roundhouse_proto::evaluation::view::EvaluationView;
 use roundhouse_proto::package::scoring::Points;
-use roundhouse_proto::run::benchmark::ScoreTiers;
+use roundhouse_proto::run::benchmark::NamedScores;
 use roundhouse_proto::{EvaluationReport, FinishReason, ProblemSpec, Verdict};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::PreparedAnswer;
 use crate::service::reply::NotJudged;
@@ -35,12 +35,12 @@ impl PreparedAnswer {
 /// Returns the keys of a reply that follow from the tests. `judged` is `None` if the answer contains no program.
 pub fn verdict_keys(
     spec: &ProblemSpec,
-    scores: &ScoreTiers,
+    scores: &NamedScores,
     judged: Option<(&LoadedEvaluation, &EvaluationReport)>,
     finish: FinishReason,
 ) -> Value {
     let view = judged.map(|(LoadedEvaluation { work, tests, .. }, report)| {
-        EvaluationView::for_task(&work.task, work.comparator, report, tests)
+        EvaluationView::for_task(&work.task, work.final_comparator(), report, tests)
     });
     let verdict = match (&view, finish) {
         (Some(view), _) => &view.verdict,
@@ -49,11 +49,7 @@ pub fn verdict_keys(
     };
 
     let report = judged.map(|(_, report)| report);
-    let results = report.map_or(&[][..], |report| &report.cases);
-    let scores: Map<String, Value> = scores
-        .iter()
-        .map(|(name, tiers)| (name.clone(), spec.passes(tiers, results).into()))
-        .collect();
+    let scores = scores.earned_by(spec, report);
 
     let mut reply = json!({
         "passed": report.is_some_and(|report| report.verdict() == Verdict::Accepted),

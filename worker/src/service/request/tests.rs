@@ -86,6 +86,7 @@ fn result(verdict: Verdict) -> CaseResult {
         assessment: None,
         call: None,
         uncopied: None,
+        is_unofficial: false,
         verdict,
         case: 0,
         not_run: false,

@@ -78,6 +78,7 @@ mod tests {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         }
     }
 

@@ -10,8 +10,8 @@ use roundhouse_proto::package::PackageKind;
 use roundhouse_proto::run::benchmark::{BenchmarkRules, LocalEnvironment};
 use roundhouse_proto::task::IN_ORDER_LINE;
 use roundhouse_proto::{
-    CallRules, CaseRules, Comparator, Digest, EvaluationSettings, Execution, FinalChoice, Limits, LimitsRule,
-    ProblemSpec, RepeatRules, Sampling, SessionSettings, TaskType, TesterMode,
+    CallRules, CaseRules, Comparator, Digest, EvaluationSettings, Execution, Limits, LimitsRule, ProblemSpec,
+    RepeatRules, Sampling, SessionSettings, TaskType, TesterMode,
 };
 
 use super::RunFingerprints;
@@ -248,6 +248,7 @@ impl RunFingerprints {
             has_own_files: _,
             has_own_harness: _,
             has_checkers: _,
+            comparator_origin: _,
             part: _,
             left_out: _,
             // These only add remarks to the reports.
@@ -258,7 +259,7 @@ impl RunFingerprints {
             id_prefix: _,
             counts_harness_idioms: _,
             faulty: _,
-            variant_with_checkers: _,
+            mended: _,
             packages: _,
         } = &data_set.benchmark;
         let LocalEnvironment {
@@ -301,6 +302,7 @@ impl RunFingerprints {
         let mut separations = Vec::new();
         let mut checkers = Vec::new();
         let mut sample_checkers = Vec::new();
+        let mut statement_rules = Vec::new();
         let mut has_sample_rules = false;
 
         for problem in problems {
@@ -320,6 +322,7 @@ impl RunFingerprints {
                 memory_limit_bytes,
                 given,
                 comparator,
+                statement_rule,
                 completion,
                 package,
                 parts,
@@ -364,6 +367,7 @@ impl RunFingerprints {
             separations.push(is_separate);
             checkers.push(comparator.unwrap_or(evaluation.comparator));
             sample_checkers.push(asked_comparator(problem).unwrap_or(evaluation.comparator));
+            statement_rules.push(*statement_rule);
             if let Some(package) = package {
                 has_sample_rules |= package.own.digest.is_some() && package.kept.is_none();
             }
@@ -387,11 +391,18 @@ impl RunFingerprints {
             .add_each("harness", &[(&harnesses, &session.preamble)]);
         self.judged.add_each("separation", &separations);
         self.judged.add_each("checkers", &checkers);
+        let has_statement_rules = statement_rules.iter().any(Option::is_some);
+        if has_statement_rules {
+            self.judged.add_each("statement-rules", &statement_rules);
+        }
 
         if session.runs_tests() {
             self.asked.add_each("harness", &harnesses);
         }
-        if runs_public_tests(session) {
+        if session.runs_public_tests() {
+            if has_statement_rules {
+                self.asked.add_each("statement-rules", &statement_rules);
+            }
             self.asked.add_each("public-tests", &public_tests);
             let replaces_tester = session_changes.iter().any(|changes| changes.tester.is_some());
             if session.tester == TesterMode::Public || session.external.is_some() || replaces_tester {
@@ -423,16 +434,6 @@ fn asked_comparator(problem: &ProblemSpec) -> Option<Comparator> {
         *kind = PackageKind::Plain;
     }
     Some(comparator)
-}
-
-fn runs_public_tests(session: &SessionSettings) -> bool {
-    let in_rounds = match session.tester {
-        TesterMode::Public | TesterMode::PublicAndCases => true,
-        TesterMode::Cases | TesterMode::Review => false,
-    };
-
-    session.runs_tests()
-        && (in_rounds || session.final_choice != FinalChoice::Last || session.external.is_some())
 }
 
 /// Returns the harness that older releases gave to the same problem.

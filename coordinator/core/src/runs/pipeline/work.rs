@@ -1,8 +1,8 @@
 //! Builds the work item that a worker receives with a job.
 
 use roundhouse_proto::{
-    CaseRules, EvaluateWork, GenerateWork, JobId, JobKind, ProblemSpec, SessionEvent, TestSeparation,
-    TesterMode, Work,
+    CaseRules, EvaluateWork, GenerateWork, JobId, JobKind, ProblemSpec, SessionEvent, StatementRule,
+    TestSeparation, TesterMode, Work,
 };
 
 use super::Run;
@@ -51,6 +51,7 @@ impl RunSpec {
             file_records: Vec::new(),
             failed_tries: None,
             has_driver: spec.package.as_ref().is_some_and(|package| package.has_driver),
+            has_statement_rule: spec.statement_rule.is_some(),
             completion: spec.completion.clone(),
             parts: spec.parts.clone(),
         }
@@ -120,6 +121,10 @@ impl Run {
         Some(EvaluateWork {
             limits: self.spec.round_limits(spec, subject.cases),
             comparator,
+            statement_rule: work.statement_rule.map(|rule| StatementRule {
+                is_for_public_only: true,
+                ..rule
+            }),
             case_rules: CaseRules {
                 stop_on_first_failure: false,
                 ..work.case_rules

@@ -8,6 +8,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use roundhouse_core::run::RunSpec;
+use roundhouse_proto::run::benchmark::ComparatorOrigin;
 use roundhouse_proto::text::decode_stream;
 use roundhouse_proto::wire::{CALLS_MAX, TEXT_MAX_BYTES};
 use roundhouse_proto::{Digest, ProblemSpec, RecordedCall, Recording, Speaker, StopReason};
@@ -219,6 +220,11 @@ impl LoadedRecording {
         self.head.wording.as_deref()
     }
 
+    /// Whether the recorded run compared outputs by today's defaults, which include statement rules.
+    pub fn had_default_rules(&self) -> bool {
+        self.head.comparator_origin == ComparatorOrigin::Benchmark
+    }
+
     /// The settings of the recorded sessions.
     pub fn settings(&self) -> &RecordedSettings {
         &self.head.settings
@@ -368,6 +374,8 @@ fn take_header(fields: &mut Map<String, Value>, version: u64) -> Result<Recordin
         model_for: take_optional(fields, "model_for", "models by `analyst`, `coder` or `tester`")?
             .unwrap_or_default(),
         wording: take_optional(fields, "wording", "a text")?,
+        comparator_origin: take_optional(fields, "comparator_origin", "`benchmark` or `flag`")?
+            .unwrap_or_default(),
         data_set: take(fields, "data_set", "`name` and `sha256`")?,
         settings: take(
             fields,

@@ -1,5 +1,9 @@
 //! Exports to the Every Eval Ever schema: one record for the score (`eval.schema.json`) and one line per sample
 //! (`instance_level_eval.schema.json`).
+//!
+//! Its database compares published scores, so it gets the verdicts of the official judge.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use roundhouse_proto::amounts::counted;
@@ -9,6 +13,7 @@ use serde_json::{Value, json};
 use super::{
     ExportError, ExportOutput, ExportRequest, ExportedCall, ExportedRun, ProblemResult, document, json_lines,
 };
+use crate::statistics::pass_at::{PassAt, SampleCounts, estimate_each_k};
 
 /// The version of both schemas.
 const VERSION: &str = "0.3.0";
@@ -161,8 +166,9 @@ fn record(run: &ExportedRun, model: &ModelIdentity, now_s: u64) -> Value {
 /// Returns pass@k for each k. For an unfinished run, returns only the fraction of all samples that have passed so far.
 fn results(run: &ExportedRun) -> Vec<Value> {
     if let Some(unfinished) = run.unfinished() {
+        let official_rate = run.summary.official_score().map(|score| score.rate);
         let score = json!({
-            "score": run.summary.pass_at_1.map(|rate| rate / 100.0),
+            "score": official_rate.or(run.summary.pass_at_1).map(|rate| rate / 100.0),
             "details": {"status": "unfinished", "samples_without_verdict": run.without_verdict().to_string()},
         });
         let description = format!("lower bound of pass@1, since {unfinished}");
@@ -180,7 +186,7 @@ fn results(run: &ExportedRun) -> Vec<Value> {
     };
 
     let mut results = Vec::new();
-    for pass_at in &run.summary.pass_at_k {
+    for pass_at in official_pass_at_k(run) {
         let samples = counted(pass_at.k, "sample");
         let description = format!("pass@{}: share of problems solved by {samples}", pass_at.k);
         let details = score(pass_at.rate, pass_at.low, pass_at.high);
@@ -195,6 +201,23 @@ fn results(run: &ExportedRun) -> Vec<Value> {
     }
 
     results
+}
+
+/// Returns pass@k by the official judge, for a run whose samples all have their verdicts.
+fn official_pass_at_k(run: &ExportedRun) -> Vec<PassAt> {
+    if run.summary.official_score().is_none() {
+        return run.summary.pass_at_k.clone();
+    }
+
+    let mut problems = BTreeMap::<u32, SampleCounts>::new();
+    for result in &run.results {
+        let samples = problems.entry(result.position).or_default();
+        samples.judged += 1;
+        samples.passed += u32::from(result.passes_officially());
+    }
+
+    let counts: Vec<SampleCounts> = problems.into_values().collect();
+    estimate_each_k(&counts)
 }
 
 fn result(run: &ExportedRun, k: u32, description: &str, score: &Value) -> Value {
@@ -263,8 +286,8 @@ fn samples(run: &ExportedRun, model: &ModelIdentity, now_s: u64) -> Result<Bytes
                 "is_terminal": true,
             }],
             "evaluation": {
-                "score": f64::from(u8::from(result.passed)),
-                "is_correct": result.passed,
+                "score": f64::from(u8::from(result.passes_officially())),
+                "is_correct": result.passes_officially(),
                 "num_turns": turns.max(1),
             },
             "token_usage": usage,

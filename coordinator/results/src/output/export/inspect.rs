@@ -1,6 +1,7 @@
 //! Exports to Inspect's evaluation log (`inspect_ai.log.EvalLog`), which `inspect view` and `read_eval_log` can read.
 
 use roundhouse_proto::Usage;
+use roundhouse_proto::run::benchmark::OFFICIAL_SCORE;
 use roundhouse_text::secrets::mask_label;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -114,6 +115,13 @@ fn header(run: &ExportedRun) -> Value {
         scores.push(json!({"name": POINTS, "scorer": POINTS, "metrics": metrics}));
     }
 
+    if let Some(official) = head.official_score()
+        && let Some(scores) = header["results"]["scores"].as_array_mut()
+    {
+        let metrics = json!({"accuracy": {"name": "accuracy", "value": official.rate / 100.0}});
+        scores.push(json!({"name": OFFICIAL_SCORE, "scorer": OFFICIAL_SCORE, "metrics": metrics}));
+    }
+
     // Omit the score, as Inspect does in its own logs of unfinished runs.
     if let Some(message) = run.unfinished() {
         let status = if head.state == "cancelled" {
@@ -225,6 +233,9 @@ fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportErro
             "answer": result.code,
             "explanation": tests,
         }});
+        if let Some(passed) = result.passed_official {
+            sample["scores"][OFFICIAL_SCORE] = json!({"value": if passed { "C" } else { "I" }});
+        }
         if run.summary.points.is_some() {
             let share = SampleTableRow::share_of(result.points, result.points_max);
             sample["scores"][POINTS] = json!({"value": share.unwrap_or_else(|| result.passed.into())});

@@ -9,6 +9,7 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::{SerializedColumnWriter, SerializedFileWriter};
 use parquet::schema::types::Type;
+use roundhouse_proto::run::benchmark::OFFICIAL_SCORE;
 use roundhouse_text::csv::row;
 
 use super::{ExportError, ExportedRun, ProblemResult};
@@ -111,6 +112,10 @@ fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, Exp
         };
         columns.push(("points", amount(|sample| sample.points)));
         columns.push(("points_max", amount(|sample| sample.points_max)));
+    }
+    if run.summary.official_score().is_some() {
+        let passes = run.results.iter().map(ProblemResult::passes_officially);
+        columns.push((OFFICIAL_SCORE, ExportColumn::Flag(passes.collect())));
     }
     if let Some(stage) = run.summary.stage {
         let number = i64::try_from(stage.number).unwrap_or(i64::MAX);

@@ -13,7 +13,6 @@ use super::plots::{Plot, retry};
 use super::{PageError, duration, render, to_value};
 use super::{categories, diagnosis};
 use crate::analysis::categories::{by_month, difficulties, tags};
-use crate::model::failures::SeveralAnswers;
 use crate::model::provenance::Provenance;
 use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::subject::RunSubject;
@@ -112,10 +111,7 @@ fn totals(
         .flat_map(|finding| finding.report_lines(lang))
         .collect();
 
-    let mut about_problems = texts.about_problems(&rules);
-    if let Some(found) = SeveralAnswers::from_summary(summary, lang) {
-        about_problems.extend(texts.failures.several_answers(&found));
-    }
+    let about_problems = texts.about_problems(&rules);
 
     let no_score = if summary.has_finished_nothing() {
         Some(texts.nothing_finished)

@@ -212,6 +212,7 @@ fn check_benchmark(rules: &BenchmarkRules) -> Result<(), WireError> {
     let departures = rules.departures.as_deref().unwrap_or_default();
     entries("data_set.benchmark.departures", departures.len(), DEPARTURES_MAX)?;
     entries("data_set.benchmark.faulty", rules.faulty.len(), PROBLEMS_MAX)?;
+    entries("data_set.benchmark.mended", rules.mended.len(), PROBLEMS_MAX)?;
     entries(
         "data_set.benchmark.unused_tests",
         rules.unused_tests.len(),
@@ -238,15 +239,10 @@ fn check_benchmark(rules: &BenchmarkRules) -> Result<(), WireError> {
         check_text(&departure.protocol)?;
         check_text(departure.flag.as_deref().unwrap_or_default())?;
     }
-    for (id, fault) in &rules.faulty {
+    for (id, fault) in rules.faulty.iter().chain(&rules.mended) {
         check_text(id)?;
         check_text(&fault.reason)?;
         check_text(&fault.source)?;
-    }
-    if let Some(variant) = &rules.variant_with_checkers {
-        let field = "data_set.benchmark.variant_with_checkers";
-        entries(field, variant.problems.len(), PROBLEMS_MAX)?;
-        check_text(&variant.name)?;
     }
 
     entries("data_set.benchmark.scores", rules.scores.len(), SCORES_MAX)?;

@@ -393,6 +393,7 @@ fn report(verdicts: &[Verdict]) -> EvaluationReport {
         assessment: None,
         call: None,
         uncopied: None,
+        is_unofficial: false,
     };
     EvaluationReport {
         cases: (0..).zip(verdicts).map(case).collect(),

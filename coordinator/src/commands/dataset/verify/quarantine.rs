@@ -134,6 +134,7 @@ mod tests {
             assessment: None,
             call: None,
             uncopied: None,
+            is_unofficial: false,
         });
         JudgedProgram {
             problem: source_id.to_owned(),

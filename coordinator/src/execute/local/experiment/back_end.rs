@@ -296,6 +296,7 @@ impl LocalBackEnd<'_> {
 
         let part = ExperimentPart {
             run: step.run.clone(),
+            experiment_dir: dir.clone(),
             sources: step
                 .sources()
                 .iter()

@@ -191,12 +191,7 @@ impl ServedBenchmark for HostedRun {
         let generation = generation_in(&answered.events)?.clone();
         let report = judged.map(|(_, report)| report);
 
-        let mut reply = verdict_keys(
-            spec,
-            &self.spec.data_set.benchmark.scores,
-            judged,
-            answered.finish,
-        );
+        let mut reply = verdict_keys(spec, &self.spec.named_scores(), judged, answered.finish);
         reply["benchmark"] = json!(self.spec.data_set.name);
         reply["joined"] = json!(self.forgeable.contains(&spec.position));
         reply["program"] = json!(code_in(&answered.events));

@@ -425,6 +425,12 @@ impl<'a> NewRun<'a> {
         }
 
         let (mut spec, mut parts) = draft.build_spec(started)?;
+        if let Some(part) = self.run.part
+            && let Some(former) = &part.run.former_judging
+        {
+            former.apply_to(&mut spec);
+            directory::add_stored_checkers(&part.experiment_dir, &spec, &mut parts)?;
+        }
         spec.observed = observed::current(self.run, self.run.request.stages, &spec, &self.servers)?;
         if let Some(first) = self.run.part.and_then(|part| part.first_stage.as_ref()) {
             // An older release may have stored other prompts or harnesses than the data set gives today.

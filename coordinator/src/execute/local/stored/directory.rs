@@ -8,6 +8,8 @@ use anyhow::Context as _;
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
 use roundhouse_core::runs::sources::{LocalSource, SessionProgress};
 use roundhouse_core::views::status::RunState;
+use roundhouse_dataset::BlobSpool;
+use roundhouse_proto::Comparator;
 use roundhouse_proto::{Digest, Usage};
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::summary::SummaryDocument;
@@ -144,6 +146,21 @@ pub(crate) fn read_blob(run_dir: &Path, digest: Digest) -> Option<Vec<u8>> {
     let blobs = run_dir.join(STATE_DIR).join(BLOBS_DIR);
     let content = fs::read(digest.path_in(&blobs)).ok()?;
     (Digest::compute(&content) == digest).then_some(content)
+}
+
+/// Adds the checkers of `spec` that `parts` lacks, because the run keeps them from other runs in `dir`.
+pub(crate) fn add_stored_checkers(dir: &Path, spec: &RunSpec, parts: &mut BlobSpool) -> anyhow::Result<()> {
+    let names = names_in(dir)?;
+    for digest in spec.comparators().filter_map(Comparator::checker) {
+        if parts.length_of(&digest).is_some() {
+            continue;
+        }
+
+        let checker = names.iter().find_map(|name| read_blob(&dir.join(name), digest));
+        let checker = checker.with_context(|| format!("find the checker {digest} in `{}`", dir.display()))?;
+        parts.put(&checker)?;
+    }
+    Ok(())
 }
 
 pub(crate) fn names_in(dir: &Path) -> anyhow::Result<Vec<String>> {

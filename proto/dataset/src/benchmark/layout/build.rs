@@ -11,7 +11,7 @@ use toml::Spanned;
 
 use super::{RowLayout, RowMapping, TestForm, TestSource};
 use crate::base::{BaseRules, check_stop};
-use crate::benchmark::checkers::VariantCheckers;
+use crate::benchmark::checkers::PythonCheckers;
 use crate::benchmark::environment::PythonEnvironment;
 use crate::benchmark::error::{ManifestError, ensure};
 use crate::benchmark::examples;
@@ -102,6 +102,8 @@ fn layout(
         .collect();
 
     let judging = &keys.judging;
+    let recognised_name = keys.recognize.as_ref().and_then(|rule| rule.comparator.as_ref());
+    let own_rows_comparator = recognised_name.map(comparator).transpose()?;
     let comparator = match &judging.comparator {
         Some(text) => comparator(text)?,
         None => Comparator::CodeContests,
@@ -119,8 +121,9 @@ fn layout(
         id_prefix,
         splits,
         comparator,
+        own_rows_comparator,
         checker: checker(judging, files)?,
-        variant_checkers: VariantCheckers::read(&manifest.variants, files)?,
+        variant_checkers: PythonCheckers::for_variant(&manifest.variants, files)?,
         limits: limits(judging)?,
         round_cpu_ms_max: judging.round_time_limit.as_ref().map(time_limit_ms).transpose()?,
         examples: examples::read(&manifest.variants, files)?,
@@ -340,8 +343,8 @@ pub(in crate::benchmark) fn comparator(text: &SpannedString) -> Result<Comparato
         return Ok(comparator);
     }
 
-    let known = "`code-contests`, `tokens`, `lines`, `exact`, `float`, `float:abs=1e-6,rel=1e-6`, `unordered-lines` or \
-                 `livecodebench`";
+    let known = "`code-contests`, `strict`, `tokens`, `lines`, `exact`, `float`, `float:abs=1e-6,rel=1e-6`, \
+                 `unordered-lines` or `livecodebench`";
     Err(ManifestError::at(text, format!("expected {known}")))
 }
 

@@ -100,6 +100,7 @@ impl Script {
                 ..settings(self.max_rounds, self.tester)
             },
             has_driver: false,
+            has_statement_rule: false,
             parts: None,
             task_type: TaskType::from_entry_point(self.function.map(|(name, _)| name.to_owned()), None),
             completion: None,
@@ -161,6 +162,7 @@ pub(crate) fn report(wrong: &[Option<&str>]) -> EvaluationReport {
         assessment: None,
         call: None,
         uncopied: None,
+        is_unofficial: false,
     };
     EvaluationReport {
         reused: false,
