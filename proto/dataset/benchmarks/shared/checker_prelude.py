@@ -192,7 +192,9 @@ class Input:
 
     def require_letters(self, name: str, word: bytes, letters: bytes) -> None:
         others = word.translate(None, letters)
-        self.require(not others, f"{name} contains {_quote(others[:1])}, which is not in {_quote(letters)}")
+        self.require(
+            not others, f"{name} contains {_quote(others[:1])}, which is not in {letters.decode()!r}"
+        )
 
     def require_distinct(self, name: str, values: Sequence[object]) -> None:
         self.require(len(set(values)) == len(values), f"{name} are not distinct")
@@ -378,7 +380,7 @@ def _read_file(path: str) -> bytes:
 
 
 def _quote(token: bytes) -> str:
-    return repr(token[:30])[1:]
+    return repr(token[:20])[1:]
 
 
 def _is_integer(token: bytes) -> bool:
