@@ -371,6 +371,116 @@ fn report_warns_when_rows_resemble_another_benchmark() {
     );
 }
 
+/// Returns the directory of the latest run, and the benchmark and the time limit that it has recorded.
+fn latest_run(place: &TestDir) -> (String, Value) {
+    let provenance = summary(place)["summary"]["provenance"].take();
+    let rules = &provenance["data_set"]["benchmark"];
+    let recorded = json!({
+        "name": rules["name"], "variant": rules["rules_of_variant"], "time_limit": provenance["time_limit"],
+    });
+    (provenance["output"].as_str().unwrap().to_owned(), recorded)
+}
+
+#[track_caller]
+fn succeed(place: &TestDir, words: &str) -> ProcessOutput {
+    let ran = run_coordinator(place, &[], words);
+    assert_eq!(ran.code, Some(0), "{words}: {ran:#?}");
+    ran
+}
+
+#[test]
+fn run_is_judged_again_by_its_benchmark() {
+    let place = TestDir::new();
+    let mut row = human_eval_row();
+    row["test_case_list"] = json!(["assert f() == 2"]);
+    write(&place, "p.jsonl", &row.to_string());
+    write(&place, "copy.jsonl", &format!("{row}\n"));
+    succeed(
+        &place,
+        "run --model reference --benchmark humaneval-et --problems p.jsonl",
+    );
+    let (run, rules) = latest_run(&place);
+
+    for file in ["p.jsonl", "copy.jsonl"] {
+        let ran = succeed(&place, &format!("evaluate --samples {run} --problems {file}"));
+        assert_exit_and_stderr(&ran, 0, "keeping the run's benchmark `humaneval-et`");
+        assert_eq!(verdicts(&summary(&place)), [false]);
+        assert_eq!(latest_run(&place).1, rules);
+    }
+
+    succeed(
+        &place,
+        &format!("evaluate --samples {run} --problems p.jsonl --benchmark humaneval"),
+    );
+    assert_eq!(verdicts(&summary(&place)), [true]);
+
+    let unnamed = run_coordinator(&place, &[], &format!("evaluate --samples {run}"));
+    assert_exit_and_stderr(&unnamed, 2, "the run read its problems from `p.jsonl`");
+}
+
+#[test]
+fn run_alone_finds_its_variant_and_problems() {
+    let (place, hub) = release();
+    let first = online(&place, &hub, &format!("{EVALUATE} livecodebench:v2"));
+    assert_exit_and_stderr(&first, 0, "");
+    let (run, rules) = latest_run(&place);
+    // A run that was fetched from a fleet has no state.
+    fs::remove_dir_all(place.path().join(&run).join(".state")).unwrap();
+
+    let variable = [("ROUNDHOUSE_PROBLEMS", "other.jsonl")];
+    let ran = run_coordinator(&place, &variable, &format!("evaluate --samples {run} --partial"));
+
+    assert_exit_and_stderr(&ran, 0, "ignoring `ROUNDHOUSE_PROBLEMS`");
+    assert_eq!(verdicts(&summary(&place)), [true, false]);
+    assert_eq!(latest_run(&place).1, rules);
+}
+
+#[test]
+fn rows_of_another_benchmark_keep_their_rules() {
+    let place = TestDir::new();
+    let mut row = human_eval_row();
+    write(&place, "p.jsonl", &row.to_string());
+    write(
+        &place,
+        "s.json",
+        r#"[{"task_id": "HumanEval/0", "solution": "def f(*x): return 1"}]"#,
+    );
+    succeed(
+        &place,
+        "evaluate --samples s.json --benchmark humaneval --problems p.jsonl",
+    );
+    let (run, _) = latest_run(&place);
+
+    row["prompt"] = json!("def f(x):\n");
+    row["canonical_solution"] = json!("    return x\n");
+    row["base_input"] = json!([[1]]);
+    row["plus_input"] = json!([[2]]);
+    row["atol"] = json!(0);
+    write(&place, "plus.jsonl", &row.to_string());
+    let ran = succeed(&place, &format!("evaluate --samples {run} --problems plus.jsonl"));
+
+    assert_exit_and_stderr(&ran, 0, "the problems are those of HumanEval+");
+    assert_eq!(verdicts(&summary(&place)), [false]);
+}
+
+#[test]
+fn fleet_judges_a_run_by_its_benchmark() {
+    let mut fleet = Fleet::start();
+    fleet.join(&["--role", "eval"], &[]);
+    write(&fleet.place, "p.jsonl", &human_eval_row().to_string());
+    succeed(
+        &fleet.place,
+        "run --model reference --benchmark humaneval:test --problems p.jsonl",
+    );
+    let (run, rules) = latest_run(&fleet.place);
+
+    let ran = fleet.client(&["evaluate", "--samples", &run, "--problems", "p.jsonl"]);
+
+    assert_exit_and_stderr(&ran, 0, "keeping the run's benchmark `humaneval:test`");
+    assert_eq!(rules["time_limit"], "3s");
+    assert_eq!(latest_run(&fleet.place).1, rules);
+}
+
 #[test]
 fn fetch_writes_files_without_overwriting() {
     let (place, hub) = (TestDir::new(), MockHub::start());

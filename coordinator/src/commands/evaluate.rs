@@ -9,13 +9,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::str::FromStr;
 
-use clap::{ArgGroup, Args};
+use clap::Args;
 use roundhouse_proto::{ExtractionRule, GenerationMethod, Language};
 use roundhouse_runtime::address::AddressList;
 use roundhouse_storage::data_dir::STATE_DIR;
 
 use crate::client::{AccessOptions, CoordinatorConnection, block_on};
-use crate::console::exit_code::usage;
+use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::printing;
 use crate::execute::fleet;
 use crate::flags::config::FlagValues;
@@ -40,7 +40,6 @@ const LOCAL_FLAGS: [&str; 3] = ["allow_weak_isolation", "i_know_this_is_unsafe",
 
 /// Arguments of `coordinator evaluate`.
 #[derive(Clone, Debug, Args)]
-#[command(group = ArgGroup::new("tests_from").args(["benchmark", "problems", "resume"]).required(true).multiple(true))]
 #[command(after_help = "\
 Samples can be in the formats that benchmark harnesses write: rows with `task_id` and \
 `completion`, `solution` or `response`, \
@@ -70,7 +69,7 @@ pub struct EvaluateArgs {
     problems: Vec<PathBuf>,
     /// The programs to judge: a samples file, a directory of samples, or a run directory
     ///
-    /// A run's judging flags are kept, unless other flags or another benchmark replace them.
+    /// A run's built-in benchmark and its judging flags are kept, unless other flags or another benchmark replace them.
     #[arg(
         long,
         value_name = "FILE|DIR",
@@ -286,6 +285,12 @@ impl EvaluateArgs {
                 run_content: None,
             };
             past_run::complete(&mut options, &mut samples, messages)?;
+            if options.benchmark.is_none() && options.problems.is_empty() {
+                return Err(
+                    usage("`--samples` does not say which problems its programs solve")
+                        .hint("add `--benchmark NAME` or `--problems PATH`"),
+                );
+            }
             AnswerSource::Samples(samples)
         } else {
             AnswerSource::StoredRun(

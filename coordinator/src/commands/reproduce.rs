@@ -33,7 +33,7 @@ use crate::request::machine::Machine;
 use crate::run_search::one_run;
 use crate::saved_runs::read_summary;
 use crate::saved_runs::stages::refuse_later_stage;
-use crate::spec::benchmark::{BenchmarkChoice, has_manifest, split};
+use crate::spec::benchmark::{BenchmarkChoice, has_manifest, recorded_name, split};
 use crate::spec::protocol;
 
 /// What the printed command has in place of an address that the user has not given.
@@ -241,19 +241,10 @@ fn add_source_flags(
     }
 }
 
-/// Returns the benchmark that the run recorded, as `NAME` or `NAME:VARIANT`.
-fn recorded_benchmark(recipe: &RunRecipe) -> Option<String> {
-    let rules = &recipe.data_set.as_ref()?.benchmark;
-    let name = rules.name.as_ref()?;
-    match &rules.rules_of_variant {
-        Some(variant) => Some(format!("{name}:{variant}")),
-        None => Some(name.clone()),
-    }
-}
-
 /// Returns the benchmark to name in the command. Fails if it is a recorded directory that cannot be found from here.
 fn find_benchmark(args: &ReproduceArgs, recipe: &RunRecipe) -> anyhow::Result<Option<String>> {
-    let recorded = recorded_benchmark(recipe);
+    let data_set = recipe.data_set.as_ref();
+    let recorded = data_set.and_then(|data_set| recorded_name(&data_set.benchmark));
     if args.benchmark.is_none()
         && let Some((directory, _)) = recorded.as_deref().map(split)
         && Benchmark::named(directory).is_none()

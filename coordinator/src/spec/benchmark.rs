@@ -543,6 +543,15 @@ fn local(directory: &Path, files: &[String]) -> anyhow::Result<Vec<PathBuf>> {
     Ok(all)
 }
 
+/// Returns the value of `--benchmark` that gives the rules of a run, as `NAME` or `NAME:VARIANT`.
+pub fn recorded_name(rules: &BenchmarkRules) -> Option<String> {
+    let name = rules.name.as_ref()?;
+    match &rules.rules_of_variant {
+        Some(variant) => Some(format!("{name}:{variant}")),
+        None => Some(name.clone()),
+    }
+}
+
 /// Splits `NAME:VARIANT` into the benchmark and the variant. A directory name may itself contain a colon.
 pub fn split(text: &str) -> (&str, Option<&str>) {
     match text.rsplit_once(':') {

@@ -1,4 +1,7 @@
-//! Decides what `evaluate --samples RUN_DIR` takes from that run: its judging flags, and its sessions or its replies.
+//! Decides what `evaluate --samples RUN_DIR` takes from that run: its benchmark, its judging flags, and its sessions
+//! or its replies.
+
+mod benchmark;
 
 use std::fs::File;
 use std::io::BufReader;
@@ -19,7 +22,7 @@ use crate::request::{RunContent, SampleSource};
 /// Completes a request to judge `samples`, if they are the directory of a run that has recorded its rules.
 ///
 /// # Errors
-/// Fails if the benchmark in `options` cannot be read.
+/// Fails if the benchmark in `options` cannot be read, or if neither they nor the run say where the problems are.
 pub fn complete(
     options: &mut RunOptions,
     samples: &mut SampleSource,
@@ -28,6 +31,7 @@ pub fn complete(
     let Some(run) = read_rules(&samples.path) else {
         return Ok(());
     };
+    benchmark::keep(&run.data_set, options, messages)?;
 
     let content = choose_content(&run, options, messages);
     samples.run_content = Some(content);

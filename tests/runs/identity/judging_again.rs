@@ -70,6 +70,16 @@ fn judging_flags_are_kept_until_replaced() {
 }
 
 #[test]
+fn run_directory_supplies_no_benchmark_directory() {
+    let lab = Lab::new();
+    lab.command(0, &format!("{RUN} --generate-only"));
+
+    let ran = lab.command(2, &format!("evaluate --samples {}", lab.latest().0));
+
+    assert_has(&ran.stderr, "is not built in\nhint: name its directory");
+}
+
+#[test]
 fn run_directory_supplies_no_checker_or_loopback() {
     let lab = Lab::new();
     fs::write(lab.path("", "check.py"), "raise SystemExit(1)\n").unwrap();
