@@ -424,7 +424,11 @@ impl BenchmarkChoice {
 
         let title = &self.benchmark.title;
         let detected = loaded.detected_layout()?;
-        if detected.title == *title {
+        // A suggested benchmark has a warning of its own.
+        let is_suggested = loaded
+            .suggested
+            .is_some_and(|suggested| suggested.title == detected.title);
+        if detected.title == *title || is_suggested {
             return None;
         }
 

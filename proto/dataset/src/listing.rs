@@ -71,7 +71,7 @@ impl LoadedDataset {
         Benchmark::built_in().iter().find(|benchmark| {
             let layout = &benchmark.layouts()[0];
             let mut test_fields = layout.mapping.tests.iter().flat_map(|test| test.fields());
-            layout.is_only_suggested
+            (layout.is_only_suggested || self.info.layout.shows_hidden_tests_of(layout))
                 && test_fields.all(|field| self.fields.has_name(field))
                 && self.first_row().is_some_and(|row| layout.matches(&row))
         })

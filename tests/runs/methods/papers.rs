@@ -76,13 +76,81 @@ fn extended_tests_count_or_are_named() {
     );
 }
 
+/// Returns 102 assertions, as MBPP-ET has. Only the hidden ones have a negative argument.
+fn extended_assertions() -> Vec<String> {
+    let arguments = (-99..3_i32).rev();
+    arguments
+        .map(|x| format!("assert size({x}) == {}", x.abs()))
+        .collect()
+}
+
+fn place_with_extended_assertions() -> TestDir {
+    place_with_fields(&json!({"test": null, "text": "Write size.", "test_list": extended_assertions()}))
+}
+
+#[track_caller]
+fn assert_nothing_hidden_was_sent(server: &ModelServer) {
+    let sent = prompts(server);
+    assert!(!sent.is_empty());
+    assert!(sent.iter().all(|prompt| !prompt.contains("size(-")), "{sent:?}");
+}
+
+#[test]
+fn recognised_rows_hide_extended_assertions() {
+    let place = place_with_extended_assertions();
+
+    for method in ["direct", "self-repair", "self-collaboration --max-rounds 2"] {
+        let server = answering(IDENTITY);
+        let ran = run_words(&place, &server, &format!("--method {method}"), 0);
+
+        assert_has(&ran.stdout, "(0/1)");
+        assert_nothing_hidden_was_sent(&server);
+    }
+}
+
+#[test]
+fn altered_copies_hide_extended_assertions() {
+    let sanitized = json!({"test": null, "prompt": "Write size.", "test_imports": ["import math"]});
+    let without_entry_point = json!({"test": null, "entry_point": null, "text": "Write size."});
+    let with_script = json!({"text": "Write size."});
+
+    for mut fields in [sanitized, without_entry_point, with_script] {
+        let mut assertions = extended_assertions();
+        if fields.get("test_imports").is_some() {
+            assertions.push("assert size(-7) == math.isqrt(49)".to_owned());
+        }
+        fields["test_list"] = json!(assertions);
+        let server = answering(ABSOLUTE);
+
+        let ran = run_words(&place_with_fields(&fields), &server, "--method direct", 0);
+
+        assert_has(&ran.stdout, "(1/1)");
+        assert_nothing_hidden_was_sent(&server);
+    }
+}
+
+#[test]
+fn experiment_that_showed_all_assertions_is_not_paid_again() {
+    let place = TestDir::new();
+    // This has `problems.jsonl`, and the experiment `paper`, in which release 0.10 read those rows as MBPP.
+    let archive = roundhouse_tests::workspace().join("tests/stored/extended-experiment.tar.gz");
+    let unpacked = place.command("tar".as_ref()).arg("-xzf").arg(archive).status();
+    assert!(unpacked.unwrap().success());
+    let server = answering(ABSOLUTE);
+    let flags = "--method direct --generate-only";
+
+    let repeated = run_words(&place, &server, &format!("{flags} --name paper"), 0);
+    assert_has(&repeated.stderr, "this experiment began with these rows as MBPP");
+    assert_has(&repeated.stderr, "the model sees all of their tests");
+    assert_eq!(server.calls_n(), 0);
+
+    run_words(&place, &server, &format!("{flags} --name other"), 0);
+    assert_nothing_hidden_was_sent(&server);
+}
+
 #[test]
 fn extended_assertions_are_hidden_or_named() {
-    let assertions: Vec<String> = (-99..3_i32)
-        .rev()
-        .map(|x| format!("assert size({x}) == {}", x.abs()))
-        .collect();
-    let place = place_with_fields(&json!({"test": null, "text": "Write size.", "test_list": assertions}));
+    let place = place_with_extended_assertions();
     let server = answering(IDENTITY);
 
     let plain = run_words(&place, &server, "--benchmark mbpp", 0);

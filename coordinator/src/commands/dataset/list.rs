@@ -91,7 +91,7 @@ pub fn run(args: &ListArgs) -> anyhow::Result<()> {
         .filter(|benchmark| !benchmark.is_recognised() && benchmark.layouts()[0].packages.is_none())
         .map(|benchmark| benchmark.name.as_str());
     note!(
-        "for a paper's file with extended tests, choose one of {}, and name it with `--problems`",
+        "for a paper's file with extended tests, choose {}, and name it with `--problems`",
         in_backticks(extended)
     );
     Ok(())

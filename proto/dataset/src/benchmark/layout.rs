@@ -216,6 +216,25 @@ impl RowLayout {
         self.packages.is_some() || self.mapping.tests.iter().any(|test| test.tier != Tier::Public)
     }
 
+    /// Whether this layout has only public tests in a field that holds hidden tests of `other`.
+    pub fn shows_hidden_tests_of(&self, other: &Self) -> bool {
+        let mut hidden_by_other = other
+            .mapping
+            .tests
+            .iter()
+            .filter(|test| test.tier != Tier::Public);
+
+        hidden_by_other.any(|hidden| {
+            let same_field = self
+                .mapping
+                .tests
+                .iter()
+                .filter(|test| test.fields() == hidden.fields());
+            let tiers: Vec<Tier> = same_field.map(|test| test.tier).collect();
+            !tiers.is_empty() && tiers.iter().all(|tier| *tier == Tier::Public)
+        })
+    }
+
     /// Whether the statements have a [`roundhouse_proto::CodeGap`].
     pub fn has_gaps(&self) -> bool {
         self.mapping.suffix.is_some()

@@ -95,3 +95,21 @@ fn error_for_invalid_evalplus_row_identifies_the_field() {
         );
     }
 }
+
+#[test]
+fn mbpp_et_is_recognised_except_for_rewards() {
+    let assertions: Vec<String> = (0..102).map(|x| format!("\"assert f({x})\"")).collect();
+    let row = format!(
+        r#"{{"task_id":3,"text":"Write f.","test_setup_code":"","test_list":[{}]}}"#,
+        assertions.join(",")
+    );
+    let file = TempDataFile::new(row.as_bytes());
+
+    let title_for = |purpose| {
+        let loaded = crate::load_for(purpose, &[file.path()], None).unwrap();
+        loaded.info.layout.title.clone()
+    };
+
+    assert_eq!(title_for(crate::RowPurpose::Score), "MBPP-ET");
+    assert_eq!(title_for(crate::RowPurpose::Reward), "MBPP");
+}
