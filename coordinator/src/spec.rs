@@ -16,7 +16,7 @@ pub mod estimate;
 pub mod former_judging;
 pub mod given;
 pub mod inputs;
-mod kept_flags;
+pub(crate) mod kept_flags;
 pub mod model_servers;
 pub mod model_source;
 pub mod package_questions;

@@ -2,6 +2,7 @@
 //! how reports list deviations from the protocol.
 
 mod authors;
+mod call_limits;
 mod earlier;
 mod infilling;
 mod own_files;

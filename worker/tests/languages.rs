@@ -23,6 +23,7 @@ const LIMITS: Limits = Limits {
     memory_bytes: 256 << 20,
     output_bytes: 1 << 20,
     processes: 32,
+    call_cpu_ms: None,
 };
 
 /// A correct program.

@@ -468,11 +468,16 @@ impl RunSpec {
     /// Returns the limits under which a method runs the tests `cases`. Examples have the same limits for every method.
     pub(crate) fn round_limits(&self, problem: &ProblemSpec, cases: Digest) -> Limits {
         let mut settings = self.evaluation.clone();
+        settings.limits = settings.limits.for_one_call();
         if self.session.external.is_none() || self.examples_of(problem) == Some(cases) {
             settings.limits = self.session.limits;
             settings.limits_rule = self.round_limits_rule;
         }
 
-        limits_of(&settings, problem)
+        Limits {
+            // Without this, a harness would apply its own limit to each call.
+            call_cpu_ms: self.evaluation.limits.call_cpu_ms,
+            ..limits_of(&settings, problem)
+        }
     }
 }

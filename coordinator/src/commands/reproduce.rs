@@ -14,6 +14,7 @@ use roundhouse_dataset::Benchmark;
 use roundhouse_dataset::bundled::{self, BUNDLED};
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::run::benchmark::ProtocolDeparture;
+use roundhouse_proto::run::judging::TimeLimitScope;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_proto::{Digest, MethodId};
 use roundhouse_results::analysis::recipe::{ProgramSource, RunRecipe};
@@ -34,6 +35,7 @@ use crate::run_search::one_run;
 use crate::saved_runs::read_summary;
 use crate::saved_runs::stages::refuse_later_stage;
 use crate::spec::benchmark::{BenchmarkChoice, has_manifest, recorded_name, split};
+use crate::spec::kept_flags::time_limit_scope;
 use crate::spec::protocol;
 
 /// What the printed command has in place of an address that the user has not given.
@@ -91,7 +93,11 @@ pub fn run(args: &ReproduceArgs, parse: CommandParser) -> anyhow::Result<()> {
     };
 
     refuse_later_stage(&args.run_dir)?;
-    let recipe = RunRecipe::from_summary(&read_summary(&args.run_dir)?)?;
+    let mut recipe = RunRecipe::from_summary(&read_summary(&args.run_dir)?)?;
+    if recipe.data_set.as_ref().map(time_limit_scope) == Some(TimeLimitScope::Call) {
+        recipe.omit_test_time_limit();
+    }
+
     let command_args = command_args(args, &recipe)?;
     if !args.run {
         // The command comes first, since the check has to unpack all of the run's problems.

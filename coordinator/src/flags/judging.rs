@@ -69,8 +69,8 @@ pub struct JudgingArgs {
     /// `problem` multiplies each problem's own limit by the language's factor, which is 5 for Python. A problem without a
     /// limit gets 10 s. `problem*3` sets the factor to 3.
     ///
-    /// If this flag is not set, LiveCodeBench tests get 6 s. HumanEval+ and MBPP+ tests get 60 s, or 180 s if they also
-    /// run the reference solution.
+    /// If this flag is not set, LiveCodeBench tests get 6 s. On HumanEval+ and MBPP+, a test makes many calls. There the flag
+    /// sets the limit of each call, and never lowers that of the test.
     #[arg(long, value_name = "LIMIT")]
     pub time_limit: Option<TimeLimit>,
     /// Memory limit per test, such as `256MiB` [default: the benchmark's, or 1GiB]

@@ -273,11 +273,14 @@ impl KnownRun {
 impl WantedRun {
     /// Describes the run `spec`. `earlier_settings` are those that its request had under an earlier protocol.
     pub fn new(spec: &RunSpec, earlier_settings: Option<&EarlierSettings>, purpose: RunPurpose) -> Self {
-        let describe = |earlier_spec: RunSpec| EarlierRun {
-            run: KnownRun::new("", &earlier_spec),
-            changes: protocol::changes(&earlier_spec, spec),
-            spec: earlier_spec,
-            has_inherited_rules: false,
+        let describe = |earlier_spec: RunSpec| {
+            let earlier_spec = protocol::without_call_limit(earlier_spec, spec);
+            EarlierRun {
+                run: KnownRun::new("", &earlier_spec),
+                changes: protocol::changes(&earlier_spec, spec),
+                spec: earlier_spec,
+                has_inherited_rules: false,
+            }
         };
 
         let mut earlier = Vec::new();

@@ -337,6 +337,30 @@ fn run_with_default_round_limits_is_found() {
 }
 
 #[test]
+fn run_whose_time_limit_applied_to_tests_is_not_paid_again() {
+    const COMMON: &str = r#"--problems DIR/rows.jsonl; --time-limit 30s; judging.time_limit = "180s";
+        judging.round_time_limit = "4s""#;
+
+    let dir = tempfile::tempdir().unwrap();
+    write_files(dir.path());
+    for method in ["direct", "self-repair", "DIR/method.sh"] {
+        let method = format!("--method {method}");
+        let stored = built(dir.path(), &[USUAL, COMMON, &method]).unwrap().spec;
+        let for_calls = r#"judging.time_limit_flag = "call""#;
+        let new = built(dir.path(), &[USUAL, COMMON, &method, for_calls]).unwrap();
+        let outcome_of = |stored: &RunSpec| outcome(stored, &new.spec, new.earlier.as_ref());
+
+        assert_eq!(outcome_of(&stored), "judged", "{method}");
+        if method.ends_with("self-repair") {
+            assert_eq!(
+                outcome_of(&protocol::with_default_round_limits(&stored)),
+                "earlier"
+            );
+        }
+    }
+}
+
+#[test]
 fn duplicates_of_older_releases_are_each_found() {
     let with = |attempts_max| paid_run(|spec| spec.attempts_max = attempts_max);
     let stored = [stored_run("3", &with(3), 0), stored_run("5", &with(5), 1)];

@@ -4,10 +4,12 @@ use anyhow::{bail, ensure};
 use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::judging::apply_memory_limit;
 use roundhouse_proto::run::benchmark::{ComparatorOrigin, ProtocolDeparture};
-use roundhouse_proto::{EvaluationSettings, Limits, TimeRule};
+use roundhouse_proto::{EvaluationSettings, TimeRule};
 use roundhouse_results::model::measurement::{Aspect, Measurement, describe};
 use roundhouse_results::model::provenance::ProgramOrigin;
+use roundhouse_text::limits::TimeLimit;
 
+use super::kept_flags::time_limit_scope;
 use crate::request::judging::RuleChoice;
 use crate::request::options::RunOptions;
 
@@ -53,7 +55,13 @@ fn evaluation_with(stored: &RunSpec, options: &RunOptions) -> anyhow::Result<Eva
     let mut settings = stored.evaluation.clone();
 
     if let Some(limit) = judging.time_limit {
-        settings.limits_rule.time = limit.apply(&mut settings.limits, language);
+        let scope = stored.data_set.benchmark.time_limit_flag;
+        // A run that began before its benchmark had a limit for each call may have a harness that ignores it.
+        ensure!(
+            scope == time_limit_scope(&stored.data_set) || limit == TimeLimit::from_settings(&settings),
+            "an earlier release made it, in which `--time-limit` did not apply to each call"
+        );
+        settings.limits_rule.time = limit.apply(&mut settings.limits, scope, language);
     }
     if let Some(limit) = judging.memory_limit {
         settings.limits_rule.memory = apply_memory_limit(limit, &mut settings.limits, language);
@@ -105,12 +113,11 @@ fn needs_all_tests(spec: &RunSpec) -> bool {
 
 /// Gives the examples the new rules too, as in a run that had the flags from its start.
 fn update_session(spec: &mut RunSpec, stored: &RunSpec) {
-    let mut limits = spec.evaluation.limits;
+    let mut limits = spec.evaluation.limits.for_one_call();
     let round_cpu_ms = stored.session.limits.cpu_ms;
-    let is_capped_by_benchmark = round_cpu_ms < stored.evaluation.limits.cpu_ms;
+    let is_capped_by_benchmark = round_cpu_ms < stored.evaluation.limits.for_one_call().cpu_ms;
     if is_capped_by_benchmark && round_cpu_ms < limits.cpu_ms {
-        limits.cpu_ms = round_cpu_ms;
-        limits.wall_ms = Limits::wall_for_cpu_ms(round_cpu_ms);
+        limits.set_cpu_ms(round_cpu_ms);
     }
 
     spec.session.limits = limits;

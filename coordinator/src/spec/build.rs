@@ -494,13 +494,13 @@ impl<'a> RunDraft<'a> {
         spec
     }
 
-    /// Returns the limits of the tests between rounds: `limits`, unless the benchmark allows less time.
-    pub(crate) fn round_limits(&self, mut limits: Limits) -> Limits {
+    /// Returns the limits of the tests between rounds: those of one call, unless the benchmark allows less time.
+    pub(crate) fn round_limits(&self, limits: Limits) -> Limits {
+        let mut limits = limits.for_one_call();
         if let Some(cpu_ms) = self.loaded.info.layout.round_cpu_ms_max
             && cpu_ms < limits.cpu_ms
         {
-            limits.cpu_ms = cpu_ms;
-            limits.wall_ms = Limits::wall_for_cpu_ms(cpu_ms);
+            limits.set_cpu_ms(cpu_ms);
         }
         limits
     }

@@ -6,10 +6,12 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
+use roundhouse_core::run::DataSet;
 use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
 use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::{Benchmark, RowLayout};
 use roundhouse_proto::run::benchmark::ComparatorOrigin;
+use roundhouse_proto::run::judging::TimeLimitScope;
 use roundhouse_proto::{Comparator, EvaluationSettings, ExtractionRule};
 use roundhouse_results::analysis::recorded_rules::RecordedRules;
 use roundhouse_text::limits::{AuditRate, MemoryLimit, TimeLimit};
@@ -41,8 +43,8 @@ pub(super) fn keep(
     let choice = BenchmarkChoice::from_flag(options.benchmark.as_deref(), messages)?;
     let named_layout = choice
         .as_ref()
-        .and_then(|choice| layout_in(choice.benchmark, run));
-    let layout = named_layout.or_else(|| built_in_layout(run));
+        .and_then(|choice| layout_in(choice.benchmark, &run.data_set));
+    let layout = named_layout.or_else(|| built_in_layout(&run.data_set));
 
     let mut flags = KeptFlags {
         run,
@@ -96,8 +98,7 @@ fn warn_of_lost_protocol(run: &RecordedRules, messages: &mut MessageList) {
 }
 
 /// Returns the layout of the run's problems, if `benchmark` is the run's benchmark. Its directory may have moved.
-fn layout_in<'b>(benchmark: &'b Benchmark, run: &RecordedRules) -> Option<&'b RowLayout> {
-    let data_set = &run.data_set;
+fn layout_in<'b>(benchmark: &'b Benchmark, data_set: &DataSet) -> Option<&'b RowLayout> {
     let is_built_in = |name: &str| Benchmark::named(name).is_some();
     let mut layouts = benchmark.layouts().iter().map(Arc::as_ref);
     let has_format = |layout: &RowLayout| data_set.format.starts_with(&format!("{} ", layout.format));
@@ -111,20 +112,33 @@ fn layout_in<'b>(benchmark: &'b Benchmark, run: &RecordedRules) -> Option<&'b Ro
     }
 }
 
-fn built_in_layout(run: &RecordedRules) -> Option<&'static RowLayout> {
-    if let Some(name) = &run.data_set.benchmark.name {
-        return layout_in(Benchmark::named(split(name).0)?, run);
+/// Returns what `--time-limit` applies to in a new run on a stored run's problems.
+pub(crate) fn time_limit_scope(data_set: &DataSet) -> TimeLimitScope {
+    let rules = &data_set.benchmark;
+    match built_in_layout(data_set) {
+        Some(layout) if !rules.has_own_harness => layout.time_limit_flag,
+        Some(_) | None => rules.time_limit_flag,
+    }
+}
+
+fn built_in_layout(data_set: &DataSet) -> Option<&'static RowLayout> {
+    if let Some(name) = &data_set.benchmark.name {
+        return layout_in(Benchmark::named(split(name).0)?, data_set);
     }
 
     Benchmark::built_in()
         .iter()
-        .find_map(|benchmark| layout_in(benchmark, run))
+        .find_map(|benchmark| layout_in(benchmark, data_set))
 }
 
 impl KeptFlags<'_> {
     fn add_limits(&mut self) {
-        if let Some(limit) = self.run.time_limit
-            && self.departs("time-limit", |usual| TimeLimit::from_settings(usual) != limit)
+        // Only the flag gives calls a limit.
+        let test_limit = self
+            .run
+            .time_limit
+            .filter(|limit| self.departs("time-limit", |usual| TimeLimit::from_settings(usual) != *limit));
+        if let Some(limit) = self.run.call_time_limit.or(test_limit)
             && self.keep_value("time-limit", limit)
         {
             self.options.judging.time_limit = Some(limit);

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use roundhouse_proto::checker::lacks_testlib;
 use roundhouse_proto::package::{PackageRules, Validator};
 use roundhouse_proto::run::SessionChanges;
+use roundhouse_proto::run::judging::TimeLimitScope;
 use roundhouse_proto::{
     AssemblyRules, CaseRules, Comparator, Digest, EvaluationSettings, ExtractionVersion, Language, Limits,
     LimitsRule, MemoryRule, Problem, ProblemSpec, TestSet, Tier, TimeRule,
@@ -33,8 +34,10 @@ pub struct JudgingChoices {
     pub tiers: Vec<Tier>,
     /// How outputs are compared.
     pub comparator: Option<Comparator>,
-    /// The CPU time limit per test.
+    /// The CPU time limit per test, or per call if the benchmark says so.
     pub time_limit: Option<TimeLimit>,
+    /// The CPU time limit per test that a protocol prescribes.
+    pub protocol_time_limit: Option<TimeLimit>,
     /// The memory limit per test.
     pub memory_limit: Option<MemoryLimit>,
     /// The number of timeouts after which the remaining tests count as timed out. 0 runs all tests.
@@ -72,6 +75,7 @@ impl JudgingChoices {
             tiers: Tier::VARIANTS.to_vec(),
             comparator: None,
             time_limit: None,
+            protocol_time_limit: None,
             memory_limit: None,
             timeouts_max: None,
             stop_on_first_failure: false,
@@ -87,7 +91,7 @@ impl JudgingChoices {
         };
 
         Self {
-            time_limit: self.time_limit.or(protocol.time_limit),
+            protocol_time_limit: self.protocol_time_limit.or(protocol.time_limit),
             comparator: self.comparator.or(protocol.comparator),
             ..self
         }
@@ -115,12 +119,16 @@ impl JudgingChoices {
         let usual = EvaluationSettings::default();
         let mut limits = layout.limits;
 
-        let time = match self.time_limit {
-            Some(limit) => limit.apply(&mut limits, self.language),
+        let usual_time = match self.protocol_time_limit {
+            Some(limit) => limit.apply(&mut limits, TimeLimitScope::Test, self.language),
             None if layout.has_own_time_limit => TimeRule::Problem {
                 factor_per_mille: 1_000,
             },
             None => TimeRule::Run,
+        };
+        let time = match self.time_limit {
+            Some(limit) => limit.apply(&mut limits, layout.time_limit_flag, self.language),
+            None => usual_time,
         };
 
         let default_memory_limit = layout.has_own_memory_limit.then_some(MemoryLimit::Problem);

@@ -189,6 +189,9 @@ pub struct Limits {
     /// The maximum number of concurrent processes and threads.
     #[prost(uint64, tag = "5")]
     pub processes: u64,
+    /// CPU time of each call that a separate test makes, in milliseconds.
+    #[prost(uint64, optional, tag = "6")]
+    pub call_cpu_ms: ::core::option::Option<u64>,
 }
 /// An infrastructure error or a failure of the model server; never a verdict on a program.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

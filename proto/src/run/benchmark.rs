@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::judging::TimeLimitScope;
 use crate::{EvaluationReport, KnownFault, ProblemSpec, Tier};
 
 /// The named score of the official judge, in a run whose Pass@1 follows statement rules.
@@ -84,6 +85,9 @@ pub struct BenchmarkRules {
     /// The number of edits to a built-in harness that have changed verdicts.
     #[serde(skip_serializing_if = "crate::is_default")]
     pub harness_revision: u32,
+    /// What `--time-limit` applies to.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub time_limit_flag: TimeLimitScope,
     /// A caveat for anyone who reads this variant's scores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,

@@ -121,6 +121,17 @@ pub enum TimeRule {
     },
 }
 
+/// What a fixed `--time-limit` applies to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TimeLimitScope {
+    /// Each test.
+    #[default]
+    Test,
+    /// Each call that a test makes. The test keeps the benchmark's limit, unless that is lower.
+    Call,
+}
+
 /// Which memory limit applies to a test.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -170,8 +181,7 @@ impl TimeRule {
             (Self::Run, _) | (Self::Problem { .. }, None) => LimitFrom::Run,
             (Self::Problem { factor_per_mille }, Some(own_ms)) => {
                 let scaled = own_ms.saturating_mul(factor_per_mille.into()).div_ceil(1_000);
-                limits.cpu_ms = scaled.clamp(1, CPU_MS_MAX);
-                limits.wall_ms = Limits::wall_for_cpu_ms(limits.cpu_ms);
+                limits.set_cpu_ms(scaled.clamp(1, CPU_MS_MAX));
                 LimitFrom::Problem
             }
         }
@@ -204,6 +214,12 @@ impl ProblemLimits {
         let mut limits = settings.limits;
         let time_from = rule.time.apply(&mut limits, known(problem.time_limit_ms));
         let memory_from = rule.memory.apply(&mut limits, known(problem.memory_limit_bytes));
+        // A test has time for at least one call.
+        if let Some(call_cpu_ms) = limits.call_cpu_ms
+            && call_cpu_ms > limits.cpu_ms
+        {
+            limits.set_cpu_ms(call_cpu_ms);
+        }
 
         Self {
             limits,
@@ -325,5 +341,15 @@ mod tests {
         );
         let problem = problem(Some(4_000), None);
         assert_eq!(limits_of(&settings, &problem).cpu_ms, 10_000);
+    }
+
+    #[test]
+    fn test_has_time_for_one_call() {
+        let mut settings = settings(TimeRule::Run, MemoryRule::Run);
+        for (call_cpu_ms, test_cpu_ms) in [(3_000, 10_000), (30_000, 30_000)] {
+            settings.limits.call_cpu_ms = Some(call_cpu_ms);
+            let limits = limits_of(&settings, &problem(None, None));
+            assert_eq!((limits.cpu_ms, limits.wall_ms), (test_cpu_ms, 4 * test_cpu_ms));
+        }
     }
 }

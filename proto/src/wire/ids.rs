@@ -102,6 +102,7 @@ message!(Limits {
     memory_bytes,
     output_bytes,
     processes: number,
+    call_cpu_ms,
 });
 
 message!(Failure {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use roundhouse_proto::amounts::{SIZES, amount};
-use roundhouse_proto::run::judging::{CPU_MS_MAX, MEMORY_BYTES_MAX};
+use roundhouse_proto::run::judging::{CPU_MS_MAX, MEMORY_BYTES_MAX, TimeLimitScope};
 use roundhouse_proto::{EvaluationSettings, Language, Limits, MemoryRule, TimeRule};
 
 /// Error for an invalid audit rate.
@@ -63,11 +63,15 @@ pub enum TimeLimit {
 
 impl TimeLimit {
     /// If this is a fixed limit, writes it to `limits`. Returns the rule that determines each problem's time limit.
-    pub fn apply(self, limits: &mut Limits, language: Language) -> TimeRule {
+    pub fn apply(self, limits: &mut Limits, scope: TimeLimitScope, language: Language) -> TimeRule {
+        limits.call_cpu_ms = None;
+
         match self {
             Self::Fixed { cpu_ms } => {
-                limits.cpu_ms = cpu_ms;
-                limits.wall_ms = Limits::wall_for_cpu_ms(cpu_ms);
+                match scope {
+                    TimeLimitScope::Test => limits.set_cpu_ms(cpu_ms),
+                    TimeLimitScope::Call => limits.call_cpu_ms = Some(cpu_ms),
+                }
                 TimeRule::Run
             }
             Self::Problem { factor_per_mille } => TimeRule::Problem {
@@ -76,7 +80,12 @@ impl TimeLimit {
         }
     }
 
-    /// Returns the time limit that `settings` specify.
+    /// Returns the limit of each call, if `limits` have one.
+    pub fn of_calls(limits: &Limits) -> Option<Self> {
+        limits.call_cpu_ms.map(|cpu_ms| Self::Fixed { cpu_ms })
+    }
+
+    /// Returns the time limit that `settings` specify for a test.
     pub fn from_settings(settings: &EvaluationSettings) -> Self {
         match settings.limits_rule.time {
             TimeRule::Run => Self::Fixed {

@@ -92,7 +92,7 @@ async fn program_cannot_disable_the_call_timeout() {
                    while time.thread_time() < 0.6: pass\n    return 1\n";
     let found = result(
         &pool(),
-        &changed("max(4.0, ", "max(0.2, "),
+        &changed(" or 4.0", " or 0.2"),
         "def f(x): return 1",
         program,
     )

@@ -32,6 +32,7 @@ const LIMITS: Limits = Limits {
     memory_bytes: 256 << 20,
     output_bytes: 1 << 20,
     processes: 32,
+    call_cpu_ms: None,
 };
 
 /// Returns [`LIMITS`]. An emulated machine gets more time, except for the programs of group `a` that never end.

@@ -166,6 +166,18 @@ fn own_row_is_compared_strictly() {
 }
 
 #[test]
+fn time_limit_applies_to_each_call_of_evalplus() {
+    let row = json!({
+        "task_id": "Mbpp/1", "prompt": "", "entry_point": "spin", "canonical_solution": "def spin(seconds): pass",
+        "base_input": [[0.1], [0.1], [0.1], [0.1], [0.1]], "plus_input": [[1.5]],
+    });
+    let program = "import time\ndef spin(seconds):\n    end = time.process_time() + seconds\n    \
+                   while time.process_time() < end: pass";
+    let request = with(answer(&row, program), "time_limit", "300ms");
+    assert_verdicts(&service(&["--slots", "1"]), &[(request, "false TLE: AC TLE")]);
+}
+
+#[test]
 fn interactive_problem_is_judged_with_warning() {
     let service = service(&["--slots", "1"]);
     let row = with(contest(), "description", "This is an interactive problem.");

@@ -10,6 +10,7 @@ use roundhouse_proto::{
     ApiFormat, Comparator, Digest, Execution, GenerationMethod, MethodId, RepeatRules, SessionSettings,
 };
 use roundhouse_text::escapes::escape;
+use roundhouse_text::limits::TimeLimit;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -53,6 +54,9 @@ pub struct RunRecipe {
     pub has_quarantine: bool,
     /// Whether the tests of any function task ran in the program's process. The benchmark decides this, not a flag.
     pub has_joined: bool,
+    /// Whether `--time-limit` in `flags` is a fixed limit for each test.
+    #[serde(skip)]
+    has_test_time_limit: bool,
     /// `None` if the summary does not record them.
     #[serde(skip)]
     pub fingerprints: Option<RunFingerprints>,
@@ -135,6 +139,7 @@ impl RunRecipe {
             has_joined: results
                 .iter()
                 .any(|result| result.entry_point.is_some() && result.is_joined()),
+            has_test_time_limit: matches!(run.time_limit.parse(), Ok(TimeLimit::Fixed { .. })),
             version: run.version,
             fingerprints: run.fingerprints,
             data_set: run.data_set,
@@ -147,6 +152,15 @@ impl RunRecipe {
             source,
             flags,
         })
+    }
+
+    /// Removes the time limit of a test from the flags, for a benchmark on which that flag would apply to each call.
+    pub fn omit_test_time_limit(&mut self) {
+        if self.has_test_time_limit
+            && let Some(index) = self.flags.iter().position(|word| word == "--time-limit")
+        {
+            self.flags.drain(index..=index + 1);
+        }
     }
 }
 
@@ -247,6 +261,8 @@ fn would_change_run(setting: &Setting, run: &Provenance) -> bool {
                 || has_checkers_of_data_set(run)
                 || run.checkers.values().any(|rule| is_package_rule(rule))
         }
+        // `own_flags` has the limit of each call.
+        "time-limit" => run.limits.call_cpu_ms.is_some(),
         _ => false,
     }
 }
@@ -308,6 +324,9 @@ fn own_flags(run: &Provenance) -> Vec<(&'static str, String)> {
     // A run lists several APIs only if its workers used different ones. No flag can reproduce that.
     if let Ok(api) = run.api.parse::<ApiFormat>() {
         flags.push(("--api", api.to_string()));
+    }
+    if let Some(limit) = TimeLimit::of_calls(&run.limits) {
+        flags.push(("--time-limit", limit.to_string()));
     }
     if let Some(method) = &run.external_method {
         let seconds = method.timeout_ms.div_ceil(1_000);

@@ -24,6 +24,7 @@ pub struct RecordedRules {
     /// The name of a built-in comparator, or the kind and the digest of a checker.
     pub comparator: String,
     pub time_limit: Option<TimeLimit>,
+    pub call_time_limit: Option<TimeLimit>,
     pub memory_limit: Option<MemoryLimit>,
     pub case_rules: CaseRules,
     pub execution: Execution,
@@ -88,6 +89,7 @@ impl RecordedRules {
             tests,
             comparator: run.comparator,
             time_limit: run.time_limit.parse().ok(),
+            call_time_limit: TimeLimit::of_calls(&run.limits),
             memory_limit: run.memory_limit.parse().ok(),
             case_rules: run.case_rules,
             execution,

@@ -114,7 +114,8 @@ pub(crate) struct Provenance {
     pub(crate) statement_rules: BTreeMap<String, String>,
     pub(crate) tests: Vec<String>,
     pub(crate) limits: Limits,
-    /// The time limit, as written on the command line. If it is `problem`, each result lists its own limit.
+    /// The time limit, as written on the command line. If it is `problem`, each result lists its own limit. A limit
+    /// for each call is followed by `per call`.
     pub(crate) time_limit: String,
     pub(crate) memory_limit: String,
     pub(crate) zygote: String,
@@ -225,7 +226,10 @@ impl Provenance {
             statement_rules,
             tests: evaluation.tiers.iter().map(ToString::to_string).collect(),
             limits: evaluation.limits,
-            time_limit: TimeLimit::from_settings(evaluation).to_string(),
+            time_limit: match TimeLimit::of_calls(&evaluation.limits) {
+                Some(limit) => format!("{limit} per call"),
+                None => TimeLimit::from_settings(evaluation).to_string(),
+            },
             memory_limit: MemoryLimit::from_settings(evaluation).to_string(),
             zygote: evaluation.execution.start.to_string(),
             audit_rate: f64::from(evaluation.execution.audit_per_mille) / 10.0,

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use roundhouse_core::run::fingerprint::RunFingerprints;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_proto::{Comparator, CompletionPrompt, ExtractionRule, Limits, LimitsRule};
 use roundhouse_results::model::measurement::{Difference, Measurement};
@@ -134,6 +135,18 @@ pub fn with_default_round_limits(current: &RunSpec) -> RunSpec {
     spec.session.limits = Limits::default();
     spec.round_limits_rule = LimitsRule::default();
     spec
+}
+
+/// Gives the tests of an `earlier` run the limit of `--time-limit`, since its release had no limit for each call. A run that
+/// asks like `current` is left as it is, so that its stored answers are judged again.
+pub fn without_call_limit(mut earlier: RunSpec, current: &RunSpec) -> RunSpec {
+    let limits = earlier.evaluation.limits;
+    if limits.call_cpu_ms.is_some()
+        && !RunFingerprints::compute(&earlier).asks_like(&RunFingerprints::compute(current))
+    {
+        earlier.evaluation.limits = limits.for_one_call();
+    }
+    earlier
 }
 
 /// Lists the settings in which a run under the earlier protocol differs from the current one.

@@ -26,6 +26,8 @@ def _EvalPlus():
             exec(compile(reference, "reference", "exec"), names)
             self.reference, self.suite, self.name, self.atol = names[name], suite, name, atol
             self.shape = eval(shape, {})
+            # A test begins with the limit that the user has chosen for each call, if any.
+            self.call_seconds = module.get("_call_seconds") or 4.0
 
         def check(self, candidate, inputs):
             known = marshal.loads(module["_recorded"]) if module["_recorded"] else {}
@@ -50,7 +52,7 @@ def _EvalPlus():
             # Only the stub of a separate task has this method.
             values = candidate.starmap(inputs) if hasattr(candidate, "starmap") else starmap(candidate, inputs)
             for place, arguments, expected, seconds in calls:
-                module["_call_seconds"] = max(4.0, 4 * seconds) + self.passing_seconds(expected)
+                module["_call_seconds"] = max(self.call_seconds, 4 * seconds) + self.passing_seconds(expected)
                 assert self.agrees(next(values), expected, arguments), "input %d" % place
 
         def passing_seconds(self, value):

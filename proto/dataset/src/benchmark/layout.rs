@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use roundhouse_proto::run::benchmark::BenchmarkRules;
+use roundhouse_proto::run::judging::TimeLimitScope;
 use roundhouse_proto::{Comparator, Digest, Language, Limits, TaskType, TestSeparation, Tier};
 
 pub(super) use self::build::{build_all, comparator, time_limit_ms};
@@ -47,6 +48,8 @@ pub struct RowLayout {
     pub limits: Limits,
     /// The most CPU time that a test between rounds gets.
     pub round_cpu_ms_max: Option<u64>,
+    /// What `--time-limit` applies to.
+    pub time_limit_flag: TimeLimitScope,
     pub(super) examples: StatementExamples,
     /// Set if the problems are contest packages, and the rows only hold statements.
     pub packages: Option<PackageKeys>,
@@ -260,6 +263,7 @@ impl RowLayout {
             has_checkers: self.checker.is_some() || self.has_row_checkers() || self.has_variant_checkers(),
             counts_harness_idioms: self.counts_harness_idioms,
             harness_revision: self.harness_revision,
+            time_limit_flag: self.time_limit_flag,
             ..BenchmarkRules::default()
         }
     }

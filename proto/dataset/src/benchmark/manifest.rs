@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use roundhouse_proto::Tier;
+use roundhouse_proto::run::judging::TimeLimitScope;
 use serde::Deserialize;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use toml::Spanned;
@@ -225,6 +226,7 @@ pub(super) struct JudgingKeys {
     pub(super) comparator: Option<SpannedString>,
     pub(super) time_limit: Option<SpannedString>,
     pub(super) round_time_limit: Option<SpannedString>,
+    pub(super) time_limit_flag: TimeLimitScope,
     pub(super) memory_limit: Option<SpannedString>,
     pub(super) checker: Option<SpannedString>,
     pub(super) interactor: Option<SpannedString>,

@@ -50,6 +50,7 @@ pub(super) fn limits() -> Limits {
         memory_bytes: u64::MAX,
         output_bytes: 4,
         processes: u32::MAX,
+        call_cpu_ms: Some(4_000),
     }
 }
 

@@ -30,6 +30,8 @@ pub(super) struct SeriesSettings<'a> {
     /// The number of tests.
     pub(super) tests: usize,
     pub(super) stop_on_first_failure: bool,
+    /// The CPU time of each call until the test or its harness changes it, in milliseconds. 0 means no limit.
+    pub(super) call_cpu_ms: u64,
     /// Maximum size of a message from the program, in bytes.
     pub(super) answer_bytes_max: u64,
     pub(super) recorded_bytes_max: usize,

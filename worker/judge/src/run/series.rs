@@ -162,6 +162,7 @@ impl JudgeTask<'_> {
             entry_point: self.work.task.entry_point().unwrap_or_default(),
             tests: cases.len(),
             stop_on_first_failure: self.work.case_rules.stop_on_first_failure,
+            call_cpu_ms: self.work.limits.call_cpu_ms.unwrap_or(0),
             answer_bytes_max: self.work.limits.memory_bytes,
             recorded_bytes_max: RESULTS_BYTES_MAX,
             only_compiles: code.is_none(),

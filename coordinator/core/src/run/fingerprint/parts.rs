@@ -19,8 +19,8 @@ use crate::run::{DataSet, RunSpec};
 
 /// The digests of built-in harnesses that were edited without changing a verdict, each with its first digest. Without an
 /// entry, a repeated command judges again, and a method that runs tests pays again. They are those of CRUXEval,
-/// and of the methods in training sets.
-const EDITED_HARNESSES: [(&str, &str); 2] = [
+/// of the methods in training sets, and of EvalPlus.
+const EDITED_HARNESSES: [(&str, &str); 3] = [
     (
         "3e07d99cf489ff799da5899ea4ca70b1b2458ec7f8aa21cabfa200fc4878fbd9",
         "91d364a4d0e83d8dd66085524a09ee4486a705cfd04b4f744626c5aff16b1fc9",
@@ -28,6 +28,10 @@ const EDITED_HARNESSES: [(&str, &str); 2] = [
     (
         "5dd3ddcc06a6cee0878535207fef354f2400077d3684bd1dfc92b2fbe7afbb14",
         "6013358c1da09d8a75b7ceb19b199ad673c6b233b3886e136f25904a26847fb3",
+    ),
+    (
+        "0a6f52c801b149369a58f8757ab2e6a2d0728466ad9b39be8edcd9e288b47100",
+        "ef4283387e46be2f90952b8eaf4cb8a0639b98f437370eb225942c67562e59ab",
     ),
 ];
 
@@ -220,7 +224,7 @@ impl RunFingerprints {
             self.asked.add("mixed-versions", mixed_versions);
         }
         if session.external.is_some() {
-            self.asked.add("limits", (limits, limits_rule));
+            self.asked.add("limits", (limits.for_one_call(), limits_rule));
         }
     }
 
@@ -239,6 +243,8 @@ impl RunFingerprints {
             harness_revision,
             // `add_settings` has the scores.
             scores: _,
+            // The limits show what the flag has set.
+            time_limit_flag: _,
             // These describe the problems, their prompts and their harnesses, whose content is compared instead.
             name: _,
             wording: _,

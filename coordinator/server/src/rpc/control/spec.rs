@@ -371,6 +371,9 @@ fn check_quarantine(quarantine: &Quarantine, mut positions: BTreeSet<u32>) -> Re
 fn check_limits(field: &str, limits: &Limits) -> Result<(), WireError> {
     let check = |part: &str, value: u64, most| in_range(SPEC, &format!("{field}.{part}"), value, 1..=most);
     check("cpu_ms", limits.cpu_ms, TEST_TIME_MAX_MS)?;
+    if let Some(call_cpu_ms) = limits.call_cpu_ms {
+        check("call_cpu_ms", call_cpu_ms, TEST_TIME_MAX_MS)?;
+    }
     check("wall_ms", limits.wall_ms, TEST_TIME_MAX_MS)?;
     check("memory_bytes", limits.memory_bytes, TEST_BYTES_MAX)?;
     check("output_bytes", limits.output_bytes, TEST_BYTES_MAX)?;

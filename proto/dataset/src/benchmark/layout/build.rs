@@ -126,6 +126,7 @@ fn layout(
         variant_checkers: PythonCheckers::for_variant(&manifest.variants, files)?,
         limits: limits(judging)?,
         round_cpu_ms_max: judging.round_time_limit.as_ref().map(time_limit_ms).transpose()?,
+        time_limit_flag: judging.time_limit_flag,
         examples: examples::read(&manifest.variants, files)?,
         packages: manifest.packages.clone(),
         is_custom: files.directory().is_some(),
@@ -390,8 +391,7 @@ pub(in crate::benchmark) fn time_limit_ms(text: &SpannedString) -> Result<u64, M
 fn limits(keys: &JudgingKeys) -> Result<Limits, ManifestError> {
     let mut limits = Limits::default();
     if let Some(text) = &keys.time_limit {
-        limits.cpu_ms = time_limit_ms(text)?;
-        limits.wall_ms = Limits::wall_for_cpu_ms(limits.cpu_ms);
+        limits.set_cpu_ms(time_limit_ms(text)?);
     }
 
     if let Some(text) = &keys.memory_limit {

@@ -114,7 +114,8 @@ class Tests:
         self.channel.bytes_max, self.unread = self.settings["answer_bytes_max"], self.settings["tests"]
         name = self.settings["entry_point"].rpartition(".")[2]
         stub = self.remote.stub(name)
-        self.bindings = {"candidate": stub, name: stub, "_call_seconds": 0, "_suspend": suspend}
+        call_seconds = self.settings["call_cpu_ms"] / 1000
+        self.bindings = {"candidate": stub, name: stub, "_call_seconds": call_seconds, "_suspend": suspend}
         self.own, self.own_call = os.getpid(), name.encode() + b"("
         self.read_ahead()
         setup = self.waiting[0][0]
@@ -338,7 +339,7 @@ def rehearse() -> None:
     check = b"def check(f):\n    assert f([1], 'a') == [1.5]\n    assert f([], '') is True\ncheck(candidate)"
     codes = [b"assert candidate(1) == 1", check, b"assert candidate([2]) == 2"]
     settings = {"entry_point": "f", "tests": len(codes), "answer_bytes_max": 99}
-    settings.update(stop_on_first_failure=True, only_compiles=False)
+    settings.update(stop_on_first_failure=True, only_compiles=False, call_cpu_ms=0)
     parts = [json.dumps(settings).encode(), b"", *codes]
     journal, channel = Journal(), side.Channel()
     vars(journal)["read"] = BytesIO(b"".join(LENGTHS.pack(len(part), 0) + part for part in parts)).read
