@@ -343,7 +343,7 @@ fn hub_variant_is_chosen_for_mirror_with_warning() {
         0,
         "using `humaneval+:hub`, because `HF_ENDPOINT` names a mirror",
     );
-    assert_exit_and_stderr(&ran, 0, "its test of HumanEval/32 fails every program");
+    assert_exit_and_stderr(&ran, 0, "it gives no score for the base tests");
     let ran = run_coordinator(
         &place,
         &[("ROUNDHOUSE_PROBLEMS", "other.jsonl")],

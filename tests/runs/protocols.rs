@@ -4,6 +4,7 @@
 mod authors;
 mod call_limits;
 mod earlier;
+mod hub_tests;
 mod infilling;
 mod own_files;
 mod recognised_rows;
