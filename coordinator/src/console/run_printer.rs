@@ -327,11 +327,11 @@ impl<W: Write> RunPrinter<W> {
         self.console.saved(run_dir, copy, self.spec.files);
         self.console.close(state);
 
-        self.closing_notes(times, figures, run_dir);
+        self.closing_notes(times, figures);
     }
 
     /// Prints the notes and warnings that follow a run's output, on stderr.
-    fn closing_notes(&mut self, times: &RunTimes, figures: &RunStatistics, run_dir: &str) {
+    fn closing_notes(&mut self, times: &RunTimes, figures: &RunStatistics) {
         let texts = self.console.texts;
         if figures.open == 0 {
             let busy = format!("{:.2}", times.evaluation_busy_ms as f64 / 1_000.0);

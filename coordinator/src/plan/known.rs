@@ -15,8 +15,8 @@ use super::older_releases::protocol::{self, EarlierSettings};
 use super::older_releases::questions::PackageQuestions;
 use super::token_limit::LimitRule;
 use crate::request::RunPurpose;
-use crate::spec::former_judging::FormerJudging;
 use crate::request::stored_data::StoredData;
+use crate::spec::former_judging::FormerJudging;
 
 /// What is kept of a run's specification in order to compare it with others.
 #[derive(Clone, Debug)]

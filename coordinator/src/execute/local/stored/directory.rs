@@ -6,11 +6,11 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
+use roundhouse_core::run::RunSpec;
 use roundhouse_core::runs::sources::{LocalSource, SessionProgress};
 use roundhouse_core::views::status::RunState;
 use roundhouse_dataset::BlobSpool;
-use roundhouse_proto::Comparator;
-use roundhouse_proto::{Digest, Usage};
+use roundhouse_proto::{Comparator, Digest, Usage};
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::summary::SummaryDocument;
 use roundhouse_server::PersistentState;
