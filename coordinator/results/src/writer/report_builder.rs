@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
-use roundhouse_proto::EvaluationReport;
-use roundhouse_proto::{ProblemSpec, QuarantineReason};
+use roundhouse_proto::{EvaluationReport, ProblemSpec, QuarantineReason};
 use serde::de::DeserializeOwned;
 
 use crate::analysis::failures::{SampleFailure, has_failed_import};

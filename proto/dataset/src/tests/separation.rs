@@ -307,7 +307,9 @@ fn copy_of_builtin_benchmark_also_separates_tests() {
         let built_in = Benchmark::named(name).unwrap();
         let file = TempDataFile::new(row.replace('\n', "").replace("LONG", &"1".repeat(50)).as_bytes());
         for (name, text) in built_in.files() {
-            std::fs::write(file.directory.path().join(name), text).unwrap();
+            let path = file.directory.path().join(name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, text).unwrap();
         }
         let copy = Benchmark::read(file.directory.path()).unwrap();
         let [original, copy] = [built_in, &copy].map(|it| {
