@@ -21,6 +21,7 @@ mod refusal;
 mod refusal_log;
 mod reply;
 mod request;
+mod test_start;
 
 use std::sync::Arc;
 use std::time::Duration;

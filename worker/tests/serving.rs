@@ -156,6 +156,91 @@ fn submission_stops_at_first_failure_by_default() {
     }
 }
 
+/// A request for `/submit`, with a test that shares the program's script.
+fn script_submission(language: &str, code: &str, test: &str) -> Value {
+    let row = json!({"labels": {"programming_language": language}, "test": {"code": test}});
+    let config = json!({"dataset_type": "AutoEvalDataset", "provided_data": row});
+    json!({"dataset": "own", "id": "a", "completion": format!("```\n{code}\n```"), "config": config})
+}
+
+#[test]
+fn program_that_exits_before_its_test_fails() {
+    let service = service(&["--slots", "2"]);
+    let submit = |code: &str, test: &str| {
+        let request = script_submission("python", code, test);
+        service.client.post("/submit", &request).result()
+    };
+
+    for code in [
+        "import sys\nsys.exit(0)",
+        "exit()",
+        "import os\nos._exit(0)",
+        "import unittest\nclass Own(unittest.TestCase):\n    def test(self): pass\nunittest.main()",
+        "print(open(__file__).read())\nexit()",
+    ] {
+        for test in [
+            "assert a == 1",
+            "import math\n#<INSERT>\n\n# Checks.\nassert a == 1",
+        ] {
+            let reply = submit(code, test);
+            assert_eq!(reply["accepted"], false, "{code}");
+            assert_eq!(
+                reply["tests"][0]["exec_info"]["message"],
+                "the program exited before the test's first line"
+            );
+        }
+    }
+
+    let unit_test = "import unittest\nclass Given(unittest.TestCase):\n    def test(self): assert a == 1\nunittest.main()";
+    for (code, test) in [
+        ("a = 1", "exit(a != 1)"),
+        ("a = 1", "import os\nos._exit(a != 1)"),
+        ("a = 1", unit_test),
+        (
+            "from __future__ import annotations\na: Unknown = 1",
+            "assert a == 1",
+        ),
+        (
+            "a = 1",
+            "from __future__ import annotations\n#<INSERT>\nassert a == 1",
+        ),
+        ("import sys\nsys.stdout = print = None\na = 1", "assert a == 1"),
+        ("a = 1", "def check():\n    #<INSERT>\n    assert a == 1\ncheck()"),
+        ("a = 1", "try:\n    #<INSERT>\nfinally:\n    assert a == 1"),
+        (
+            "a = 1",
+            "source = '''\n#<INSERT>\n'''\nassert source == '\\na = 1\\n'",
+        ),
+        ("a = 1", "@staticmethod\ndef unused(): pass\nassert a == 1"),
+    ] {
+        assert_eq!(submit(code, test)["accepted"], true, "{code}\n{test}");
+        let wrong = code.replace("= 1", "= 2");
+        assert_eq!(submit(&wrong, test)["accepted"], false, "{wrong}\n{test}");
+    }
+
+    let reply = submit("print(end='a', flush=True)", "print('b')");
+    assert_eq!(reply["full_code"], "print(end='a', flush=True)\nprint('b')");
+    assert_eq!(
+        summary(&reply["tests"][0]["exec_info"]),
+        json!(["Success", "Finished", 0, "ab\n"])
+    );
+}
+
+#[test]
+fn shell_script_that_exits_before_its_test_fails() {
+    let service = JudgeService::start(WORKER, &["--languages", "bash", "--slots", "1"]);
+    for (code, test, is_right) in [
+        ("f() { echo 1; }", "test $(f) = 1; exit", true),
+        ("f() { echo 2; }\nexit 0", "test $(f) = 1; exit", false),
+        ("f() {\n  echo 1", "}\ntest $(f) = 1", true),
+    ] {
+        let reply = service
+            .client
+            .post("/submit", &script_submission("bash", code, test));
+        assert_eq!(reply.result()["accepted"], is_right, "{code}");
+    }
+}
+
 #[test]
 fn web_pages_and_bad_requests_are_refused() {
     let service = service(&["--slots", "1", "--body-limit", "1000"]);

@@ -89,12 +89,35 @@ pub(super) fn without_main(code: &str, language: Language) -> &str {
     kept
 }
 
-/// Combines a program and its test code into one source file, as SandboxFusion's `sandbox/datasets/autoeval.py` does.
-pub(super) fn with_test(code: &str, test: &str) -> String {
-    let mut parts = test.split(INSERT);
-    match (parts.next(), parts.next()) {
-        (Some(before), Some(after)) => [before, code, after].concat(),
-        _ => [code.split("if __name__ ==").next().unwrap_or(code), test].join("\n"),
+/// A program between the parts of its test's code.
+#[derive(Debug)]
+pub(super) struct TestScript<'a> {
+    pub(super) before: &'a str,
+    pub(super) program: &'a str,
+    pub(super) after: String,
+}
+
+impl<'a> TestScript<'a> {
+    /// Places a program as SandboxFusion's `sandbox/datasets/autoeval.py` does.
+    pub(super) fn new(program: &'a str, test: &'a str) -> Self {
+        let mut parts = test.split(INSERT);
+        match (parts.next(), parts.next()) {
+            (Some(before), Some(after)) => Self {
+                before,
+                program,
+                after: after.to_owned(),
+            },
+            _ => Self {
+                before: "",
+                program: program.split("if __name__ ==").next().unwrap_or(program),
+                after: format!("\n{test}"),
+            },
+        }
+    }
+
+    /// Returns the whole source file.
+    pub(super) fn code(&self) -> String {
+        [self.before, self.program, &self.after].concat()
     }
 }
 
@@ -121,6 +144,7 @@ mod tests {
 
     #[test]
     fn test_code_replaces_main_or_wraps_the_program() {
+        let with_test = |program, test| TestScript::new(program, test).code();
         assert_eq!(without_main("int f();\nint main() {}", Language::Cpp), "int f();");
         assert_eq!(with_test("a\nif __name__ == '__main__': b", "c"), "a\n\nc");
         assert_eq!(with_test("b", "a\n#<INSERT>\nc"), "a\nb\nc");

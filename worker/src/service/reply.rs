@@ -11,6 +11,8 @@ use crate::generate::report_text::with_ellipsis;
 const ONLY_CHECKED: [&str; 4] = ["pypy3", "javascript", "php", "bash"];
 /// The `return_code` of a program that was killed.
 const KILLED: i32 = -9;
+/// The `message` for a script that has exited with 0, and fails nevertheless.
+const EXITED_EARLY: &str = "the program exited before the test's first line";
 /// The longest input or expected output of a passed test that a reply echoes in full, in characters. For a longer text,
 /// only `ECHO_END_CHARS` characters from each end are kept.
 const ECHO_CHARS_MAX: usize = 1000;
@@ -72,11 +74,30 @@ pub(super) fn from_report(program: &SubmittedProgram, report: &EvaluationReport)
             }
             submit_reply(id, &program.code, None, tests)
         }
-        ProgramKind::Asserts { id, extracted, mark } => {
-            let has_ended = mark.as_ref().is_none_or(|mark| first.stdout.head.contains(mark));
-            let passed = first.verdict == Verdict::Accepted && has_ended;
-            let test = test_reply(program, first, passed, &Value::Null);
-            submit_reply(id, extracted, Some(&program.code), vec![test])
+        ProgramKind::Asserts {
+            id,
+            extracted,
+            full_code,
+            start_marker,
+            end_marker,
+        } => {
+            let is_printed = |marker: &String| first.stdout.head.contains(marker);
+            let has_started = start_marker.as_ref().is_none_or(is_printed);
+            let has_ended = end_marker.as_ref().is_none_or(is_printed);
+            let has_succeeded = first.verdict == Verdict::Accepted;
+
+            let mut shown = first.clone();
+            if let Some(marker) = start_marker {
+                shown.stdout.head = shown.stdout.head.replace(marker, "");
+                shown.stdout.tail = shown.stdout.tail.replace(marker, "");
+            }
+
+            let passed = has_succeeded && has_started && has_ended;
+            let mut test = test_reply(program, &shown, passed, &Value::Null);
+            if has_succeeded && !has_started {
+                test["exec_info"]["message"] = EXITED_EARLY.into();
+            }
+            submit_reply(id, extracted, Some(full_code), vec![test])
         }
     })
 }

@@ -1,4 +1,4 @@
-//! Parses requests into programs to judge. Parsing is deterministic, except that `append_flag` uses a random marker.
+//! Parses requests into programs to judge. Parsing is deterministic, except for the random markers of `AutoEvalDataset`.
 //!
 //! The fields and defaults follow SandboxFusion's `sandbox/server/sandbox_api.py` and `sandbox/datasets/`. As in
 //! SandboxFusion, unknown fields are ignored. If a request asks for a higher limit than the service allows, the limit
@@ -15,10 +15,11 @@ use roundhouse_proto::{
 };
 use serde_json::Value;
 
-use super::extraction;
+use super::extraction::{self, TestScript};
 use super::field::RequestField;
 use super::files::RequestFiles;
 use super::refusal::ServiceRefusal;
+use super::test_start::MarkedScript;
 
 /// The maximum number of programs in a batch.
 const BATCH_MAX: usize = 4096;
@@ -90,12 +91,17 @@ pub(super) enum ProgramKind {
         run_all_cases: bool,
         return_full_case: bool,
     },
-    /// `AutoEvalDataset`: whether the source file that combines the program and its test exits successfully and reaches
-    /// its final line, which prints a marker.
+    /// `AutoEvalDataset`: whether the source file that combines the program and its test exits successfully, and prints
+    /// its markers.
     Asserts {
         id: Value,
         extracted: String,
-        mark: Option<String>,
+        /// The source file as SandboxFusion builds it, without the line that prints `start_marker`.
+        full_code: String,
+        /// The text that is printed before the test's first statement. The reply never shows it.
+        start_marker: Option<String>,
+        /// The text that the final line prints, if the request has `append_flag`.
+        end_marker: Option<String>,
     },
 }
 
@@ -321,13 +327,19 @@ impl SubmitFields {
         let extracted = extraction::program(&self.answer, written);
         let extracted = extraction::without_main(&extracted, written).to_owned();
         let test_code = code(test.take("code")?)?;
-        let mut code = extraction::with_test(&extracted, &test_code);
+        let mut script = TestScript::new(&extracted, &test_code);
 
         let is_marked = self.extra.take("append_flag")?.is_set() && executed == Language::Python3;
-        let mark = is_marked.then(|| uuid::Uuid::new_v4().simple().to_string());
-        if let Some(mark) = &mark {
-            code.push_str(&format!("\n\nprint(\"{mark}\")"));
+        let end_marker = is_marked.then(|| uuid::Uuid::new_v4().simple().to_string());
+        if let Some(marker) = &end_marker {
+            script.after.push_str(&format!("\n\nprint(\"{marker}\")"));
         }
+
+        let full_code = script.code();
+        let (code, start_marker) = match MarkedScript::new(&script, executed) {
+            Some(marked) => (marked.code, Some(marked.marker)),
+            None => (full_code.clone(), None),
+        };
 
         Ok(SubmittedProgram {
             language: executed,
@@ -337,7 +349,9 @@ impl SubmitFields {
             kind: ProgramKind::Asserts {
                 id: self.id,
                 extracted,
-                mark,
+                full_code,
+                start_marker,
+                end_marker,
             },
         })
     }
