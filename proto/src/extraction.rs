@@ -43,8 +43,10 @@ impl ExtractionVersion {
     pub const FIFTH: Self = Self(5);
     /// The last version that takes one blank before a bare program for indentation.
     pub const SIXTH: Self = Self(6);
+    /// The last version that puts a statement's prose into a program.
+    pub const SEVENTH: Self = Self(7);
     /// The version of new experiments, and of new runs outside an experiment.
-    pub const CURRENT: Self = Self(7);
+    pub const CURRENT: Self = Self(8);
     /// The note that releases up to 0.9 stored for a sample whose worker lacked the run's version. Reports count it.
     pub const OLDER_NOTE: &str =
         "the worker is of an older release, and has extracted the program by its own rules";

@@ -69,6 +69,11 @@ impl ExtractionVersion {
 
     /// Whether blanks before a bare program are dropped, instead of being taken for indentation.
     pub fn drops_first_blanks(self) -> bool {
-        self > Self::SIXTH
+        self >= Self::SEVENTH
+    }
+
+    /// Whether only a statement's code joins a program, even if no fence separates it from the prose.
+    pub fn drops_statement_prose(self) -> bool {
+        self > Self::SEVENTH
     }
 }

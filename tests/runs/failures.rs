@@ -240,7 +240,7 @@ fn recording_keeps_the_extraction_of_its_release() {
             .as_object_mut()
             .unwrap()
             .remove("extraction_version"),
-        Some(json!(7))
+        Some(json!(8))
     );
     write_rows(&place, "old.jsonl", &lines);
     for (model, passed) in [("recorded:new.jsonl", 0), ("recorded:old.jsonl", 1)] {

@@ -73,7 +73,7 @@ impl GivenSamples {
         let assemble = |sample: ProgramSample| {
             if sample.is_final || !sample.added.is_empty() {
                 PatchedProgram {
-                    program: sample.text,
+                    program: assembler.without_prose(&sample.text).unwrap_or(sample.text),
                     added: sample.added,
                 }
             } else if sample.is_reply {

@@ -185,6 +185,7 @@ impl<'a> CodeAssembler<'a> {
     /// Returns the part of an answer's code that the extraction rule keeps. Code from a base model, including its
     /// prefix, needs no other extraction.
     pub fn reduced(&self, code: String) -> String {
+        let code = self.without_prose(&code).unwrap_or(code);
         match (self.rules.extraction, self.function()) {
             (ExtractionRule::Tagged, _) => tagged::text(&code, self.rules.version).to_owned(),
             (ExtractionRule::Definitions | ExtractionRule::Standalone, Some(function)) => {
@@ -193,6 +194,25 @@ impl<'a> CodeAssembler<'a> {
             (ExtractionRule::Definitions | ExtractionRule::Standalone, None)
             | (ExtractionRule::Usual | ExtractionRule::LastBlock, _) => code,
         }
+    }
+
+    /// Returns `program` without the statement's prose, if it is a statement with prose followed by a completion.
+    pub fn without_prose(&self, program: &str) -> Option<String> {
+        let is_code = self.gap.is_none() && self.rules.extraction != ExtractionRule::Tagged;
+        if !is_code || !self.rules.version.drops_statement_prose() {
+            return None;
+        }
+
+        let completion = program.trim_start().strip_prefix(self.statement.trim())?;
+        if let Some(task) = &self.joined {
+            let code = task.beginning();
+            return (code != self.statement).then(|| format!("{}{completion}", code.trim_end()));
+        }
+
+        let function = self.function()?;
+        function
+            .signature
+            .continued(self.statement, completion, function.name)
     }
 
     /// Builds the program to judge from an entry in a samples file. As in the benchmarks' own harnesses, no extraction
@@ -205,6 +225,8 @@ impl<'a> CodeAssembler<'a> {
             return self.assemble(tagged::text(text, self.rules.version));
         }
 
+        let without_prose = self.without_prose(text);
+        let text = without_prose.as_deref().unwrap_or(text);
         if let Some(typing) = &self.typing {
             let without_import = text.replacen(&typing.line(), "", 1);
             let restored = self.add_missing_code(&without_import);

@@ -11,6 +11,7 @@
 
 mod modules;
 mod outline;
+mod prose;
 mod statements;
 mod whole_file;
 
@@ -37,6 +38,8 @@ const PHP_CLOSING_TAG: &str = "?>";
 pub struct JoinedTask<'a> {
     language: Language,
     statement: SourceOutline<'a>,
+    /// The byte ranges of `statement` that are not code.
+    prose: Vec<Range<usize>>,
     open_braces: isize,
     /// The text after the statement's code block.
     instruction: &'a str,
@@ -56,9 +59,18 @@ impl<'a> JoinedTask<'a> {
             Some(_) | None => "",
         };
 
+        let code = code_in(statement);
+        let is_fenced = code.len() < statement.len();
+        let prose = if version.drops_statement_prose() && !is_fenced {
+            prose::find(code, language.definition())
+        } else {
+            Vec::new()
+        };
+
         Self {
             language,
-            statement: SourceOutline::new(code_in(statement), language.definition()),
+            statement: SourceOutline::for_statement(code, &prose, language.definition()),
+            prose,
             instruction,
             open_braces: open_braces.into(),
             version,
@@ -83,6 +95,11 @@ impl<'a> JoinedTask<'a> {
             .or_else(named)
             .or_else(called)
             .map(|function| function.name)
+    }
+
+    /// Returns the code of the problem statement.
+    pub(crate) fn beginning(&self) -> String {
+        self.statement.without(self.prose.iter().cloned())
     }
 
     /// Whether `code` defines the requested function.
@@ -244,13 +261,14 @@ impl<'a> JoinedTask<'a> {
         match code.function(head.name) {
             // A single-expression function has no braces.
             None if self.open_braces == 0 && code.declares(head.name) => code.text.to_owned(),
-            None => self.append_to_beginning(statement.text, code),
+            None => self.append_to_beginning(&self.beginning(), code),
             Some(function) if function.depth < head.depth => {
                 let mut removed: Vec<Range<usize>> = helpers
                     .filter(is_repeated)
                     .map(|helper| helper.range.clone())
                     .collect();
                 removed.push(head.range.start..statement.text.len());
+                removed.extend(self.prose.iter().cloned());
                 self.append_to_beginning(&statement.without(removed), code)
             }
             Some(function) => {
@@ -275,6 +293,8 @@ impl<'a> JoinedTask<'a> {
         let rest = rest.replacen(PHP_OPENING_TAG, "", 1);
 
         let imports_end = self.statement.imports.last().map_or(0, |import| import.end);
+        let earlier_prose = self.prose.iter().filter(|part| part.end <= imports_end);
+        let imports_end = imports_end - earlier_prose.map(Range::len).sum::<usize>();
         let (before, after) = beginning
             .split_at_checked(imports_end.min(beginning.len()))
             .unwrap_or(("", beginning));
@@ -363,7 +383,7 @@ impl<'a> JoinedTask<'a> {
         let is_usable = |import: &str| is_file || package_of(import).is_none_or(|name| uses(code, name));
         missing.retain(|import| !is_present(import) && is_usable(import));
 
-        if starts_with_php_tag(self.statement.text) && !starts_with_php_tag(code.text) {
+        if starts_with_php_tag(&self.beginning()) && !starts_with_php_tag(code.text) {
             missing.insert(0, PHP_OPENING_TAG.to_owned());
         }
         missing

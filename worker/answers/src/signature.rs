@@ -3,7 +3,10 @@
 //!
 //! In HumanEval (Chen et al., arXiv 2107.03374), the problem statement is the start of a program, and the benchmark
 //! runs that program with the model's completion appended. [`ProvidedSignature::complete`] builds the program in the
-//! same way. A problem statement that is not the start of a program yields an empty [`ProvidedSignature`].
+//! same way. The `prose` module removes whatever is not code. A problem statement that does not define the function
+//! yields an empty [`ProvidedSignature`].
+
+mod prose;
 
 use roundhouse_proto::ExtractionVersion;
 
@@ -13,7 +16,7 @@ use crate::python;
 /// The parts of a program that a problem statement provides.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProvidedSignature {
-    /// Everything before the requested function.
+    /// The code before the requested function.
     pub preamble: String,
     /// The import statements, in source order.
     pub imports: Vec<String>,
@@ -47,6 +50,8 @@ impl ProvidedSignature {
     /// Parses a problem statement that asks for the function `entry_point`.
     pub fn parse(statement: &str, entry_point: &str, version: ExtractionVersion) -> Self {
         let statement = program_in(statement, entry_point);
+        let code = prose_removed_from(statement, entry_point, version);
+        let statement = code.as_deref().unwrap_or(statement);
         let pieces = top_level(statement);
         let pieces_length: usize = pieces.iter().map(|text| text.len()).sum();
 
@@ -76,6 +81,12 @@ impl ProvidedSignature {
             piece_start += text.len();
         }
 
+        // The line that names the function was itself prose, so the code before it is all that remains.
+        if let Some(code) = &code {
+            signature.preamble.clone_from(code);
+            return signature;
+        }
+
         // If the problem statement does not define the function, lines that look like imports may just be prose.
         empty
     }
@@ -95,6 +106,26 @@ impl ProvidedSignature {
         patch::with_inserted_at_top(written, &format!("{}\n\n\n", self.preamble.trim_end()))
     }
 
+    /// Builds the program in which `completion` continues `statement`, which this signature was parsed from. Returns
+    /// `None` if the statement is code, or if the program cannot do without it.
+    pub(crate) fn continued(&self, statement: &str, completion: &str, name: &str) -> Option<String> {
+        let is_fenced = program_in(statement, name).len() < statement.len();
+        if !is_fenced && prose_removed_from(statement, name, self.version).is_none() {
+            return None;
+        }
+
+        let head = self.head.trim_end();
+        let is_whole = patch::defines(completion, name.split('.').next()?);
+        if head.is_empty() && !is_whole {
+            return None;
+        }
+
+        if !is_whole && statement.trim_end().ends_with(head) {
+            return Some(format!("{}{head}{completion}", self.preamble));
+        }
+        Some(self.complete(completion.trim_start_matches(['\r', '\n']), name))
+    }
+
     /// Returns the names that the problem statement defines, other than the requested function.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         let imported = self
@@ -103,6 +134,14 @@ impl ProvidedSignature {
             .flat_map(|import| python::names_imported(import, self.version));
         imported.chain(self.helpers.iter().map(|helper| helper.name.as_str()))
     }
+}
+
+/// Returns `None` if the statement has no prose, or if `version` keeps it.
+fn prose_removed_from(statement: &str, entry_point: &str, version: ExtractionVersion) -> Option<String> {
+    if !version.drops_statement_prose() {
+        return None;
+    }
+    prose::removed_from(statement, entry_point, version)
 }
 
 /// If the problem statement is prose, returns the code block in it that defines the function. Otherwise returns the

@@ -397,3 +397,5 @@ fn assembled_programs_are_recognised() {
         }
     }
 }
+
+mod prose;

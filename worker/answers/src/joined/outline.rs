@@ -57,6 +57,21 @@ impl<'a> SourceOutline<'a> {
         Self::from_masked(text, mask(text, language), language)
     }
 
+    /// Like [`Self::new`], but masks the `prose` in a problem statement as if it were a comment.
+    pub(super) fn for_statement(
+        text: &'a str,
+        prose: &[Range<usize>],
+        language: &'static LanguageDefinition,
+    ) -> Self {
+        let blanked = |part: &Range<usize>| {
+            let signs = text[part.clone()].bytes();
+            let blanks = signs.map(|sign| if sign == b'\n' { '\n' } else { ' ' });
+            (part.clone(), blanks.collect())
+        };
+        let code = edited(text, prose.iter().map(blanked));
+        Self::from_masked(text, mask(&code, language), language)
+    }
+
     /// Like [`Self::new`] for a complete script. The lexer does not know all of a script's ways to quote, such as here
     /// documents. If it has lost its way, only the brackets in lines without indentation are counted.
     pub(super) fn for_script(text: &'a str, language: &'static LanguageDefinition) -> Self {

@@ -92,7 +92,8 @@ fn begins_like_a_sentence(line: &str, first_word: &str) -> bool {
         && (is_alone || is_label || is_followed)
 }
 
-fn has_two_operands(line: &str) -> bool {
+/// Whether a masked line has two operands with no operator between them.
+pub(crate) fn has_two_operands(line: &str) -> bool {
     let mut before = PreviousToken::Other;
     for (token, after) in tokens(line, is_word) {
         let next = match token {

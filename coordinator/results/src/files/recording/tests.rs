@@ -17,7 +17,7 @@ const HEAD: &str = concat!(
     r#""data_set":{"name":"CodeContests","sha256":"#,
     r#""d3cbf22ab7b3ee4b2e6bafad3a1a6d8f3ee0dc7b0b9e4cfa30b3b0f9d6b1bd55"},"#,
     r#""settings":{"method":"self-collaboration","max_rounds":2,"tester":"cases","final_program":"last","#,
-    r#""sampling":{"temperature":0.0,"top_p":0.95,"max_tokens":4096},"repeat_rules":"default_limit","patch":true,"comparator":"code-contests","extraction_version":7}}"#,
+    r#""sampling":{"temperature":0.0,"top_p":0.95,"max_tokens":4096},"repeat_rules":"default_limit","patch":true,"comparator":"code-contests","extraction_version":8}}"#,
 );
 
 /// Returns a run whose second session hit the context limit and whose last session is unfinished.
