@@ -31,6 +31,8 @@ impl Need {
     pub const EXPORT_TOOLS: Self = Self("export-tools");
     /// A Python with the package `verifiers`.
     pub const VERIFIERS: Self = Self("verifiers");
+    /// The newest CPython, as conda-forge builds it.
+    pub const NEWEST_PYTHON: Self = Self("newest-python");
     /// The programs of a PostgreSQL server.
     pub const POSTGRES: Self = Self("postgres");
     /// Real problems and published verdicts.
@@ -49,13 +51,14 @@ impl Need {
     /// An explicit opt-in for a test that is too slow or too expensive to run every time.
     pub const OPT_IN: Self = Self("opt-in");
 
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::COMPILERS,
         Self::BROWSER,
         Self::SYSTEM_TOOLS,
         Self::PYTHON_PACKAGES,
         Self::EXPORT_TOOLS,
         Self::VERIFIERS,
+        Self::NEWEST_PYTHON,
         Self::POSTGRES,
         Self::SHARED_DATA,
         Self::LINTERS,

@@ -14,7 +14,7 @@ const WORKER: &str = env!("CARGO_BIN_EXE_worker");
 const PROGRAM: &str = r#"{"id": 1, "language": "python3", "source": "print(int(input()) + 1)", "input": "14", "expected": "15"}"#;
 
 /// Runs a shell command on the restricted host.
-fn on_poorer_host(script: &str, input: &str, arguments: &[&str]) -> Output {
+pub(crate) fn on_poorer_host(script: &str, input: &str, arguments: &[&str]) -> Output {
     let mut command = if rustix::process::geteuid().is_root() {
         let mut command = Command::new(AS_OTHER_USER[0]);
         command.args(&AS_OTHER_USER[1..]).arg("unshare");

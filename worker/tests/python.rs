@@ -11,6 +11,7 @@
 mod corpus;
 mod differential;
 mod fixture;
+mod newest;
 mod sandboxed;
 mod server;
 mod servers;

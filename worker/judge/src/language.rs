@@ -57,6 +57,8 @@ pub struct Interpreter {
     /// The directories and files that the interpreter reads. All of them exist and none is nested in another, but some
     /// may be symbolic links.
     pub runtime: Vec<PathBuf>,
+    /// The directories of the standard library and of the installed packages, in the order in which they are searched.
+    pub module_dirs: Vec<PathBuf>,
     /// All environment variables for a program. `PYTHONHASHSEED` is fixed, so that verdicts are reproducible.
     pub environment: Vec<(String, String)>,
     /// The network access that this interpreter's programs have.
@@ -198,6 +200,7 @@ impl Interpreter {
             name: "CPython 3.0.0".to_owned(),
             executable: PathBuf::from("/python"),
             runtime: Vec::new(),
+            module_dirs: Vec::new(),
             environment: Vec::new(),
             network: NetworkAccess::None,
             servers: Vec::new(),

@@ -131,7 +131,7 @@ fn supervise() -> io::Result<()> {
     let mut cgroup = Cgroup::make(privileges::supervisor_identity(setup.attempt));
     let end = match setup.attempt {
         SetupStrategy::Limits => {
-            setup::without_namespaces(channel, &setup, cgroup.handle());
+            setup::without_namespaces(channel, &setup, server_files, cgroup.handle());
             Ok(())
         }
         SetupStrategy::Privileged | SetupStrategy::Unprivileged | SetupStrategy::WithoutUsers => {

@@ -67,6 +67,7 @@ pub(crate) struct SandboxSetup {
     /// The directory in which a sandbox without namespaces creates its scratch space.
     pub(crate) host_scratch: PathBuf,
     pub(crate) runtime: Vec<PathBuf>,
+    pub(crate) module_dirs: Vec<PathBuf>,
     pub(crate) environment: Vec<(String, String)>,
     pub(crate) network: NetworkAccess,
     pub(crate) has_readable_proc: bool,

@@ -61,6 +61,9 @@ pub struct SandboxConfig {
     /// and shared libraries. Missing paths are skipped. A path must not be `/` or `/tmp`, or be in `/w`, `/z`, `/dev`
     /// or `/proc`.
     pub runtime: Vec<PathBuf>,
+    /// The directories in which Python looks for modules, in order. Without namespaces, a program cannot list a directory
+    /// that has hidden entries. It then finds the entries that `runtime` names through links, and `PYTHONPATH`.
+    pub module_dirs: Vec<PathBuf>,
     /// The complete set of environment variables that programs get.
     pub environment: Vec<(String, String)>,
     /// Size of the scratch space (the work directory `/w` and `/tmp`) in bytes. This is also the maximum file size.
@@ -76,7 +79,7 @@ pub struct SandboxConfig {
     /// The fork servers. They are only started in a sandbox with namespaces.
     pub servers: Vec<ForkServer>,
     /// Names and contents of the files that fork servers need. They are read-only in `/z`, where programs can also see
-    /// them.
+    /// them. Without namespaces, they exist only if a variable has the value `/z`, which is replaced by their directory.
     pub server_files: Vec<(String, Vec<u8>)>,
 }
 
@@ -119,6 +122,7 @@ impl SandboxConfig {
             scratch_inodes: self.scratch_inodes,
             host_scratch: HostScratch::chosen().directory.clone(),
             runtime: self.runtime.clone(),
+            module_dirs: self.module_dirs.clone(),
             environment: self.environment.clone(),
             network: self.network,
             has_readable_proc: self.has_readable_proc,

@@ -113,9 +113,11 @@ impl Fixture {
     pub(crate) fn run_plainly(&self, input: &[u8]) -> Outcome {
         let mut command = Command::new("/usr/bin/setsid");
         command.arg(&self.interpreter.executable).arg("main.py");
+        // Outside a sandbox, the interpreter needs no `sitecustomize.py` of ours.
+        let variables = self.interpreter.environment.iter().cloned();
         command
             .env_clear()
-            .envs(self.interpreter.environment.iter().cloned());
+            .envs(variables.filter(|(_, value)| value != SERVER_DIRECTORY));
         let command = command.current_dir(self.work()).stdin(stdin(input));
         let mut child = command
             .stdout(Stdio::piped())

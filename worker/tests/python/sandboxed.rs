@@ -1,7 +1,7 @@
 //! Compares the start modes inside a sandbox, using a fresh interpreter in that sandbox as the reference.
 
 use std::os::fd::AsFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use roundhouse_judge::language::Interpreter;
 use roundhouse_proto::StartMode;
@@ -13,6 +13,7 @@ use roundhouse_tests::host;
 use crate::python::corpus::{Sample, sampled};
 use crate::python::differential::{fault, is_alike, is_compile_error};
 use crate::python::fixture::{Fixture, Outcome, interpreter, stdin};
+use crate::python::newest;
 
 const LIMITS: RunLimits = RunLimits {
     cpu_ms: 10_000,
@@ -26,16 +27,31 @@ const LIMITS: RunLimits = RunLimits {
 #[test]
 #[ignore = "slow tier"]
 fn sandboxed_start_modes_behave_alike() {
+    assert_alike(None, sampled(0));
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn start_modes_of_newest_python_behave_alike() {
+    if let Some(python) = newest::python() {
+        // The gate installs no packages for this interpreter.
+        let mut samples = sampled(2);
+        samples.retain(|sample| !sample.needs_numpy);
+        assert_alike(Some(&python), samples);
+    }
+}
+
+fn assert_alike(python: Option<&Path>, samples: Vec<Sample>) {
     if !host::has_sandbox() {
         return;
     }
-    let interpreter = interpreter(None);
+    let interpreter = interpreter(python);
     let mut sandbox = sandbox(&interpreter);
     let containment = sandbox.containment();
     assert_eq!(containment.level, ContainmentLevel::Namespaces, "{containment:?}");
     let mut served = 0;
     let mut faults = Vec::new();
-    let samples = Fixture::of(None).runnable(sampled(0));
+    let samples = Fixture::of(python).runnable(samples);
     for sample in &samples {
         sandbox.load("main.py", &sample.program).unwrap();
         let fresh = run(&mut sandbox, &interpreter, sample, StartMode::Fresh).unwrap();
@@ -68,6 +84,7 @@ fn sandbox(interpreter: &Interpreter) -> Sandbox {
         scratch_inodes: 4096,
         cpu: None,
         network: roundhouse_sandbox::NetworkAccess::None,
+        module_dirs: Vec::new(),
         has_readable_proc: false,
         servers: interpreter.servers.clone(),
         server_files: interpreter.server_files.clone(),

@@ -27,6 +27,8 @@ use crate::user_cache::cache_directory;
 const QUERY_ATTEMPTS_MAX: u32 = 3;
 /// The oldest supported minor version of Python 3.
 const MINOR_MIN: u32 = 8;
+/// The oldest minor version of CPython that needs `startup.py`.
+const STARTUP_MINOR_MIN: u32 = 14;
 /// Maximum number of characters of invalid output to include in an error message.
 const ANSWER_CHARS_MAX: usize = 300;
 
@@ -70,6 +72,15 @@ for name in names:
         __import__(name)
     except Exception:
         pass
+# An installation such as conda's has libraries of its own for any extension module. Loading one does not initialise it.
+for directory in sys.path:
+    if os.path.isdir(directory) and not directory.endswith("-packages"):
+        for name in os.listdir(directory):
+            if name.endswith(".so"):
+                try:
+                    __import__("ctypes").CDLL(os.path.join(directory, name))
+                except Exception:
+                    pass
 mapped = set()
 with open("/proc/self/maps") as maps:
     for line in maps:
@@ -88,6 +99,7 @@ print(json.dumps({
         path for path in sys.path if os.path.basename(path) in ("site-packages", "dist-packages")
     ],
     "mapped": sorted(mapped),
+    "time_zones": (sysconfig.get_config_var("TZPATH") or "").split(os.pathsep),
 }))
 "#;
 
@@ -103,7 +115,7 @@ const SYSTEM_RUNTIME: [&str; 7] = [
     "/etc/ld.so.cache",
     // Debian's numpy finds its libraries through this directory.
     "/etc/alternatives",
-    // `zoneinfo` looks here first.
+    // The C library and `dateutil` look here, even if `zoneinfo` does not.
     "/usr/share/zoneinfo",
 ];
 
@@ -175,6 +187,9 @@ struct InterpreterInfo {
     modules: Vec<PathBuf>,
     packages: Vec<PathBuf>,
     mapped: Vec<PathBuf>,
+    /// The directories in which `zoneinfo` looks.
+    #[serde(default)]
+    time_zones: Vec<PathBuf>,
 }
 
 impl PythonInstallation {
@@ -201,8 +216,7 @@ impl PythonInstallation {
         };
 
         let name = format!("{implementation} {version}");
-        let version_parts = version.split('.').map_while(|part| part.parse::<u32>().ok());
-        if version_parts.lt([3, MINOR_MIN]) {
+        if is_older(&name, MINOR_MIN) {
             return Err(InterpreterError::TooOld(wanted.to_owned(), name));
         }
 
@@ -226,7 +240,11 @@ impl PythonInstallation {
     pub fn examine(&self) -> Result<Interpreter, InterpreterError> {
         // Only CPython gets fork servers, because other implementations start and exit differently.
         if self.name.split(' ').next() != Some("CPython") {
-            return self.examine_without_servers();
+            let mut interpreter = self.examine_without_servers()?;
+            // PyPy would look for the size of the processor's cache in `/proc`, and warn that it cannot.
+            let nursery = ("PYPY_GC_NURSERY".to_owned(), "4MB".to_owned());
+            interpreter.environment.push(nursery);
+            return Ok(interpreter);
         }
 
         let (interpreter, bytecode) = std::thread::scope(|scope| {
@@ -235,7 +253,11 @@ impl PythonInstallation {
             let bytecode = compilation.join().expect("a query does not panic");
             (interpreter, bytecode)
         });
-        let interpreter = interpreter?;
+        let mut interpreter = interpreter?;
+
+        if !is_older(&self.name, STARTUP_MINOR_MIN) {
+            interpreter.environment.push(servers::customisation());
+        }
 
         Ok(Interpreter {
             servers: servers::servers(&self.executable.to_string_lossy(), None),
@@ -261,6 +283,7 @@ impl PythonInstallation {
         Ok(Interpreter {
             name,
             runtime: runtime(&answer),
+            module_dirs: [answer.modules, answer.packages].concat(),
             environment: environment(&executable),
             network: NetworkAccess::None,
             servers: Vec::new(),
@@ -344,6 +367,13 @@ impl Interpreter {
     }
 }
 
+/// Whether an interpreter with a name such as `CPython 3.11.7` is older than Python 3.`minor`.
+fn is_older(name: &str, minor: u32) -> bool {
+    let version = name.rsplit(' ').next().unwrap_or_default();
+    let parts = version.split('.').map_while(|part| part.parse::<u32>().ok());
+    parts.lt([3, minor])
+}
+
 /// Builds a command that runs `script` with the same environment variables as a judged program.
 fn question(executable: &Path, script: &str) -> Command {
     let mut command = Command::new(executable);
@@ -416,6 +446,7 @@ fn runtime(answer: &InterpreterInfo) -> Vec<PathBuf> {
         .chain(offered_packages)
         .chain(answer.executables.iter().cloned())
         .chain(libraries(&answer.mapped))
+        .chain(answer.time_zones.iter().cloned())
         .chain(marked_environment_paths(answer));
     super::outermost_existing(paths)
 }

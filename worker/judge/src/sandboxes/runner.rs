@@ -191,6 +191,7 @@ impl HostSandboxes {
         let bare = |contents: SandboxContents| SandboxConfig {
             entry: self.entry.clone(),
             runtime: contents.runtime,
+            module_dirs: Vec::new(),
             environment: contents.environment,
             scratch_bytes: SCRATCH_BYTES_MAX,
             scratch_inodes: SCRATCH_FILES_MAX,
@@ -205,6 +206,7 @@ impl HostSandboxes {
             SandboxKind::Python(interpreter) => {
                 let (servers, server_files) = interpreter.servers_for(harness);
                 let config = SandboxConfig {
+                    module_dirs: interpreter.module_dirs.clone(),
                     network: interpreter.network,
                     // TensorFlow aborts if it cannot read its own command line.
                     has_readable_proc: interpreter.is_in_marked_environment(),

@@ -265,6 +265,7 @@ fn prepare_process_count(
 pub(super) fn without_namespaces(
     mut channel: MessageChannel,
     setup: &SandboxSetup,
+    server_files: Option<OwnedFd>,
     mut cgroup: CgroupHandle,
 ) {
     let mut granted = GrantedLayers::default();
@@ -277,7 +278,7 @@ pub(super) fn without_namespaces(
     let worker_memory = std::mem::take(&mut cgroup.worker_memory);
     let controls = limit_group(setup, cgroup, &mut granted);
 
-    match init_on_host(setup, controls, worker_memory, &mut granted) {
+    match init_on_host(setup, server_files, controls, worker_memory, &mut granted) {
         Ok(init) => init.serve(&mut channel, granted),
         Err(reason) => {
             // The worker may already have exited.
@@ -288,6 +289,7 @@ pub(super) fn without_namespaces(
 
 fn init_on_host(
     setup: &SandboxSetup,
+    server_files: Option<OwnedFd>,
     controls: Option<CgroupControls>,
     worker_memory: WorkerMemory,
     granted: &mut GrantedLayers,
@@ -316,6 +318,17 @@ fn init_on_host(
         granted.layers.insert(SandboxLayer::InitOutOfReach);
     }
 
+    // The init must own these files, so that it can remove them. No fork server runs here, so only a variable can lead to
+    // the servers' files.
+    let is_named = setup.environment.iter().any(|(_, value)| value == tree::SERVERS);
+    if let Some(texts) = server_files.filter(|_| is_named) {
+        tree::write_server_files(&scratch.directories().root, setup, texts).step("write to the scratch")?;
+    }
+    let mut environment = environment_on_host(setup, &home);
+    if tree::link_modules(scratch.directories(), setup).step("write to the scratch")? {
+        extend_python_path(&mut environment, &home.join(tree::MODULES_NAME));
+    }
+
     privileges::empty_bounding_set();
     rustix::process::set_child_subreaper(Pid::from_raw(1)).step("adopt lost processes")?;
     let oom_score = OomScore::open(Some(&proc));
@@ -325,7 +338,7 @@ fn init_on_host(
     let controls = controls.filter(|controls| can_join(controls, granted));
     let writable = vec![home.join(tree::WORK_NAME), home.join(tree::TEMPORARY_NAME)];
     let mut readable = setup.runtime.clone();
-    readable.push(home.join(tree::PROJECT_FILE));
+    readable.extend([tree::PROJECT_FILE, tree::SERVERS_NAME, tree::MODULES_NAME].map(|name| home.join(name)));
     let policy = AccessPolicy::for_host(readable, writable);
     let confinement = OwnedConfinement::new(&policy, granted);
     if granted.has_filter() {
@@ -347,7 +360,6 @@ fn init_on_host(
         granted.layers.insert(SandboxLayer::OwnSharedMemory);
     }
 
-    let environment = environment_on_host(setup, &home);
     let process_count = match identity {
         None => ProcessCount::SHARED,
         Some(_) => ProcessCount::Own { helpers: 0 },
@@ -376,7 +388,7 @@ fn init_on_host(
 }
 
 /// Returns the programs' environment, with the defaults that they need in the host's file tree. A variable that names
-/// the work directory, such as `HOME`, gets that directory's path on the host.
+/// the work directory, as `HOME` does, or the directory of the servers' files gets that directory's path on the host.
 fn environment_on_host(setup: &SandboxSetup, home: &Path) -> Vec<(String, String)> {
     let defaults = [
         ("TMPDIR", home.join(tree::TEMPORARY_NAME)),
@@ -386,9 +398,12 @@ fn environment_on_host(setup: &SandboxSetup, home: &Path) -> Vec<(String, String
 
     let mut environment = setup.environment.clone();
     for (_, value) in &mut environment {
-        if value == tree::WORK {
-            *value = home.join(tree::WORK_NAME).display().to_string();
-        }
+        let name = match value.as_str() {
+            tree::WORK => tree::WORK_NAME,
+            tree::SERVERS => tree::SERVERS_NAME,
+            _ => continue,
+        };
+        *value = home.join(name).display().to_string();
     }
 
     for (name, path) in defaults {
@@ -397,6 +412,15 @@ fn environment_on_host(setup: &SandboxSetup, home: &Path) -> Vec<(String, String
         }
     }
     environment
+}
+
+fn extend_python_path(environment: &mut Vec<(String, String)>, directory: &Path) {
+    const NAME: &str = "PYTHONPATH";
+
+    match environment.iter_mut().find(|(name, _)| name == NAME) {
+        Some((_, value)) => *value = format!("{value}:{}", directory.display()),
+        None => environment.push((NAME.to_owned(), directory.display().to_string())),
+    }
 }
 
 /// Sets the cgroup's initial limits. If that fails, the cgroup is not used, because every run would hit the same

@@ -36,7 +36,11 @@ pub(super) const TEMPORARY_NAME: &str = "tmp";
 /// The file that [`hide_enclosing_project`] creates in the scratch space.
 pub(super) const PROJECT_FILE: &str = "package.json";
 /// The directory with the fork servers' files.
-const SERVERS: &str = "/z";
+pub(super) const SERVERS: &str = "/z";
+/// The name of that directory. Without namespaces, it is in the scratch space, beside the work directory.
+pub(super) const SERVERS_NAME: &str = "z";
+/// The name of the directory that [`link_modules`] creates in the scratch space.
+pub(super) const MODULES_NAME: &str = "modules";
 /// Mode of the fork servers' files, which lets programs read and execute them.
 const SERVER_FILE: u32 = 0o555;
 /// The contents of `/etc/hosts` in a sandbox that has a loopback device.
@@ -207,8 +211,8 @@ fn write_hosts(root: &OwnedFd) -> io::Result<()> {
     create_at(root, "etc/hosts", 0o444)?.write_all(HOSTS.as_bytes())
 }
 
-fn write_server_files(root: &OwnedFd, setup: &SandboxSetup, texts: OwnedFd) -> io::Result<()> {
-    let place = inside(Path::new(SERVERS));
+pub(super) fn write_server_files(root: &OwnedFd, setup: &SandboxSetup, texts: OwnedFd) -> io::Result<()> {
+    let place = Path::new(SERVERS_NAME);
     make_directory(root, place)?;
     let directory = open_at(root, place, DIRECTORY)?;
 
@@ -465,6 +469,29 @@ pub(super) fn home_on_host(parent: &Path) -> io::Result<PathBuf> {
 /// file would otherwise decide whether programs can use `require`.
 pub(super) fn hide_enclosing_project(scratch: &ScratchDirectories) -> io::Result<()> {
     create_at(&scratch.root, PROJECT_FILE, 0o444)?.write_all(b"{}")
+}
+
+/// Links the visible modules of partly hidden directories into one directory. Returns whether there are any.
+///
+/// Python lists a directory before it imports from it. A Landlock rule for that would apply to the hidden entries too.
+pub(super) fn link_modules(scratch: &ScratchDirectories, setup: &SandboxSetup) -> io::Result<bool> {
+    let place = Path::new(MODULES_NAME);
+    make_directory(&scratch.root, place)?;
+
+    let mut has_links = false;
+    for directory in &setup.module_dirs {
+        for module in &setup.runtime {
+            let Some(name) = module.file_name().filter(|_| module.parent() == Some(directory)) else {
+                continue;
+            };
+            match symlinkat(module, &scratch.root, place.join(name)) {
+                // As in Python's own search, the earlier directory wins.
+                Ok(()) | Err(Errno::EXIST) => has_links = true,
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+    Ok(has_links)
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ pub(crate) fn config() -> SandboxConfig {
         scratch_inodes: 1024,
         cpu: None,
         network: roundhouse_sandbox::NetworkAccess::None,
+        module_dirs: Vec::new(),
         has_readable_proc: false,
         servers: Vec::new(),
         server_files: Vec::new(),

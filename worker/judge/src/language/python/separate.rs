@@ -67,8 +67,8 @@ impl TaskSide {
         }
     }
 
-    /// Returns the command line for a fresh process. The sources are passed inline, because a sandbox without
-    /// namespaces does not have the server files.
+    /// Returns the command line for a fresh process. The sources are passed inline, because only CPython has the
+    /// server files.
     pub(crate) fn fresh_argv(self, executable: &str) -> Vec<String> {
         let modules = self.modules().iter().flat_map(|(file, source)| [*file, source]);
         let words = [executable, "-c", START, ""].into_iter().chain(modules);

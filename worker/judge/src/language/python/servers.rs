@@ -41,7 +41,8 @@ pub(super) const PLAIN_CHECKER: usize = 5;
 pub(super) const PRELOADED_CHECKER: usize = 6;
 
 /// File names and sources of the modules that the servers import.
-const MODULES: [(&str, &str); 3] = [
+const MODULES: [(&str, &str); 4] = [
+    ("startup.py", include_str!("startup.py")),
     ("zygote.py", include_str!("zygote.py")),
     ("fast_program.py", include_str!("fast_program.py")),
     ("checker_server.py", include_str!("checker_server.py")),
@@ -65,6 +66,11 @@ pub(super) fn sources() -> impl Iterator<Item = String> {
     imported.into_iter().chain(executed).flatten()
 }
 
+/// Returns the variable that makes an interpreter run `sitecustomize.py` when it starts. That file hides the variable.
+pub(super) fn customisation() -> (String, String) {
+    ("PYTHONPATH".to_owned(), DIRECTORY.to_owned())
+}
+
 /// Returns a sandbox's fork servers in index order, configured for `harness` if one is given.
 pub(crate) fn servers(executable: &str, harness: Option<&Harness>) -> Vec<ForkServer> {
     // Bind symbols eagerly. Otherwise, every run would have to resolve the C functions that its fork server has not
@@ -78,9 +84,11 @@ pub(crate) fn servers(executable: &str, harness: Option<&Harness>) -> Vec<ForkSe
     };
     let natural = ForkServer {
         argv: vec![executable.to_owned(), MAIN_FILE.to_owned()],
-        // Python's `site` module finds the server code through `PYTHONPATH`. The variable is removed before a program
-        // starts.
-        environment: vec![("PYTHONPATH".to_owned(), DIRECTORY.to_owned()), bind_now()],
+        environment: vec![
+            customisation(),
+            ("ROUNDHOUSE_NATURAL".to_owned(), "1".to_owned()),
+            bind_now(),
+        ],
         holds: ServerPreload::Nothing,
     };
 

@@ -59,6 +59,8 @@ fn sandbox_sees_only_stdlib_and_allowed_packages() {
         "lib/python3.11/json/__init__.py",
         "lib/python3.11/test/expected.out",
         "secrets.txt",
+        "share/zoneinfo/UTC",
+        "share/other.txt",
         &format!("{packages}/numpy/__init__.py"),
         &format!("{packages}/numpy.libs/libopenblas.so"),
         &format!("{packages}/numpy_financial/__init__.py"),
@@ -79,6 +81,7 @@ fn sandbox_sees_only_stdlib_and_allowed_packages() {
             prefix.join("bin/python3.11"),
             prefix.join("lib/libpython3.11.so.1.0"),
         ],
+        time_zones: vec![prefix.join("share/zoneinfo"), PathBuf::new()],
     };
     let runtime = runtime(&answer);
     let inside: Vec<&str> = runtime
@@ -96,6 +99,7 @@ fn sandbox_sees_only_stdlib_and_allowed_packages() {
             &format!("{packages}/numpy"),
             &format!("{packages}/numpy.libs"),
             &format!("{packages}/six.py"),
+            "share/zoneinfo",
         ]
     );
     let outside = runtime.iter().filter(|path| !path.starts_with(prefix));
@@ -126,6 +130,7 @@ fn default_python_resolves_with_clean_environment() {
     let names: Vec<&str> = interpreter
         .environment
         .iter()
+        .filter(|variable| is_older(&interpreter.name, 14) || **variable != servers::customisation())
         .map(|(name, _)| name.as_str())
         .collect();
     assert_eq!(
