@@ -66,6 +66,7 @@ impl Records {
             Kind::Unknown => (json!({"warnings": [{"kind": "of_the_future"}]}), "newer release"),
 
             Kind::MissingLibraries => (json!({"failures": {"failed_imports": 2}}), "failed to import"),
+            Kind::CappedRecursion => (json!({"failures": {"capped_recursion": {"CPython 3.12.7": 2}}}), "CPython 3.12.7"),
             Kind::UncheckedOutcome => return Expected::SavedConclusion("An older release saved this outcome"),
             Kind::DifferentJudges | Kind::ChangedFingerprints | Kind::OtherTries
             | Kind::CachedAnswers | Kind::MissingStage | Kind::Crashes | Kind::RefusedPrompts | Kind::EstimatedCosts

@@ -73,8 +73,9 @@ pub fn saved(spec: &RunSpec, run_dir: &Path, early: EarlyWarning, texts: &Texts)
 /// Whether a caveat goes to stderr after a run's output, with its hints. The others stand beside the score on stdout.
 pub(super) fn follows_output(kind: CaveatKind) -> bool {
     use CaveatKind::{
-        AuditMismatch, CutOff, EarlyFailures, ExceededLimit, JudgedDrafts, LenientChecker, MissingLibraries,
-        NoProgram, OlderExtraction, OutgrownContext, RedrawnAnswers, Unknown, UntestedRounds,
+        AuditMismatch, CappedRecursion, CutOff, EarlyFailures, ExceededLimit, JudgedDrafts, LenientChecker,
+        MissingLibraries, NoProgram, OlderExtraction, OutgrownContext, RedrawnAnswers, Unknown,
+        UntestedRounds,
     };
     matches!(
         kind,
@@ -82,6 +83,7 @@ pub(super) fn follows_output(kind: CaveatKind) -> bool {
             | AuditMismatch
             | LenientChecker
             | MissingLibraries
+            | CappedRecursion
             | CutOff
             | NoProgram
             | JudgedDrafts

@@ -1,6 +1,7 @@
 //! Divides a run's failed samples by cause, and notices when unusually many failed before a test could judge their logic.
 //! Such an *early failure* is often the fault of a setting, the server or the extraction rather than of the model.
 
+pub(super) mod capped_recursion;
 pub mod messages;
 mod sample;
 
@@ -124,6 +125,7 @@ impl FailureTally {
             exceptions,
             early,
             failed_imports: self.failed_imports,
+            capped_recursion: BTreeMap::new(),
             warning: self.warning(run, percent(early as f64, self.total as f64)),
         }
     }

@@ -14,6 +14,7 @@ use roundhouse_proto::{
 use roundhouse_text::number::{ratio, seconds_value};
 
 use super::failures::FailureTally;
+use super::failures::capped_recursion::CappedRecursion;
 use super::figures::{RunStatistics, TokenTotals, USD_PER_MILLION_TOKENS};
 use super::judging_time::TimeAfterFailures;
 use super::points::PointsTally;
@@ -56,6 +57,9 @@ pub(crate) fn document(
     for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
         let report = report_of(spec, problem, blobs)?;
         judging.add(&run.spec, spec, problem, report.as_ref());
+        judging
+            .capped_recursion
+            .add(spec, problem, report.as_ref(), blobs);
 
         let examples = examples_of(spec, problem, blobs)?;
         let public = examples.as_ref().or(report.as_ref());
@@ -118,6 +122,7 @@ struct EvaluationTotals {
     unused_scores: usize,
     after_failures: TimeAfterFailures,
     failures: FailureTally,
+    capped_recursion: CappedRecursion,
     imports: FailedImports,
     samples: JudgedSamples,
 }
@@ -162,6 +167,9 @@ impl EvaluationTotals {
     /// Returns why the samples failed. A run without a score gets no warning that its score may be too low.
     fn failure_summary(&self, run: &RunSummary) -> FailureSummary {
         let mut failures = self.failures.summary(&run.spec);
+        failures
+            .capped_recursion
+            .clone_from(&self.capped_recursion.samples);
         if run.is_unjudged || run.spec.stage.is_some() {
             failures.warning = None;
         }

@@ -141,6 +141,7 @@ impl SummaryDocument {
         if unequal_workers.missing_modules.is_empty() {
             found.add_failed_imports(failures, *total);
         }
+        found.add_capped_recursion(failures, *total);
         found.add_audit(*audit);
         found.add_sessions(self);
         found.add_redrawn(*samples_redrawn, *total);
@@ -252,6 +253,25 @@ impl Findings {
             .concerning(samples, total)
             .hint(|texts| texts.failures.install_library);
         }
+    }
+
+    fn add_capped_recursion(&mut self, failures: &FailureSummary, total: usize) {
+        let samples: usize = failures
+            .capped_recursion
+            .values()
+            .copied()
+            .fold(0, usize::saturating_add);
+        if samples == 0 {
+            return;
+        }
+
+        let names: Vec<&str> = failures.capped_recursion.keys().map(String::as_str).collect();
+        let names = report_line(&names.join(", "), MESSAGE_CHARS_MAX);
+        self.add(CaveatKind::CappedRecursion, |texts| {
+            fill(texts.warnings.capped_recursion, &[&samples, &total, &names])
+        })
+        .concerning(samples, total)
+        .hint(|texts| texts.warnings.capped_recursion_hint);
     }
 
     fn add_audit(&mut self, audit: Audit) {

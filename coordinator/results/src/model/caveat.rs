@@ -65,6 +65,7 @@ pub enum CaveatKind {
     OlderExtraction,
     ExceededLimit,
     OutgrownContext,
+    CappedRecursion,
 
     // Only comparisons have these.
     DifferentJudges,

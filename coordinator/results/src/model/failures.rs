@@ -36,6 +36,9 @@ pub struct FailureSummary {
     /// The number of samples that could not import a library.
     #[serde(skip_serializing_if = "is_default")]
     pub failed_imports: usize,
+    /// For each interpreter, the number of samples that probably failed because of its fixed limit on recursion.
+    #[serde(skip_serializing_if = "is_default")]
+    pub capped_recursion: BTreeMap<String, usize>,
     /// Present if there are unusually many of them.
     #[serde(skip_serializing_if = "is_default")]
     pub warning: Option<FailureWarning>,

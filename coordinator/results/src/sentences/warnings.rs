@@ -29,6 +29,8 @@ words! {
         outgrown_context "得分可能偏低: {} 个样本 (共 {} 个) 未通过, 且其回答超出了 Ollama 的上下文, 模型因此丢失了题目" "the score may be too low: {} of {} samples did not pass after an answer outgrew Ollama's context, so that the model lost its prompt",
         outgrown_context_hint "请把 `--max-tokens` 设为与提示词合计不超过上下文的值; 或提高 `OLLAMA_CONTEXT_LENGTH`, 此时如果用了 `--name` 或 `--answers`, 请换成新的, 以免沿用旧的回答" "set a `--max-tokens` that fits into the context beside the prompt; or raise `OLLAMA_CONTEXT_LENGTH`, and then change any `--name` and `--answers`, so that no stored answer is reused",
         failed_imports "得分可能偏低: {} 个样本 (共 {} 个) 因无法导入库而失败" "the score may be too low: {} of {} samples failed to import a library",
+        capped_recursion "得分可能偏低: {} 个样本 (共 {} 个) 可能因 {} 对记忆化递归和经由生成器的递归设有固定上限而失败; `sys.setrecursionlimit` 无法提高该上限" "the score may be too low: {} of {} samples probably failed because {} has a fixed limit on recursion through memoised functions and generators, which `sys.setrecursionlimit` does not raise",
+        capped_recursion_hint "CPython 3.11 和 3.14 没有该上限; 请用 `--python PATH` 选择其一; 在集群上, 请为 worker 指定该选项" "CPython 3.11 and 3.14 have no such limit; choose one with `--python PATH`, which on a cluster is a flag of the workers",
         no_program "得分可能偏低: {} 个样本 (共 {} 个) 没有程序, 计为失败" "the score may be too low: {} of {} samples have no program and count as failed",
         no_program_hint "查看这些样本的回答; 回答为空时, 请检查服务器的聊天模板和推理解析器" "read those samples' answers; empty ones point to the server's chat template or reasoning parser",
         own_limit_hint "如果该方法自己设置了 `max_tokens`, 请提高它; 否则请提高 `--max-tokens` 或增大服务器的上下文" "if the method sets `max_tokens` itself, raise that; otherwise raise `--max-tokens` or the server's context",

@@ -110,7 +110,7 @@ pub fn form_of(message: &str) -> String {
 }
 
 /// Returns the line that follows the last frame of Python's traceback. Without frames, any exception will do.
-fn exception_in_traceback(stderr: &str) -> Option<&str> {
+pub(super) fn exception_in_traceback(stderr: &str) -> Option<&str> {
     let Some(frame) = stderr.rfind("  File \"") else {
         return stderr.lines().rev().find_map(exception_in);
     };
