@@ -149,7 +149,7 @@ fn help_for_run_lists_flags_and_defaults() {
         "--tests <TIERS>",
         "[default: all]",
         "--comparator <RULE>",
-        "[default: the benchmark's, or code-contests]",
+        "[default: the benchmark's, or strict for your own rows]",
         "unordered-lines",
         "checker:FILE",
         "--zygote <fast|natural|fresh>",

@@ -125,7 +125,7 @@ fn template_that_omits_the_problem_gets_a_warning() {
 }
 
 #[test]
-fn judging_again_without_the_benchmark_gets_a_warning() {
+fn judging_again_without_the_own_benchmark_gets_a_warning() {
     const LOST: &str = "do not apply without `--benchmark`";
     let place = TestDir::new();
     let row = json!({
@@ -133,16 +133,17 @@ fn judging_again_without_the_benchmark_gets_a_warning() {
         "canonical_solution": "    return 2 * x\n", "test": "def check(f): assert f(2) == 4",
     });
     write(&place, "p.jsonl", &row.to_string());
+    write(&place, "mine/benchmark.toml", "extends = \"humaneval\"");
     run_coordinator(
         &place,
         0,
-        "run --benchmark humaneval --problems p.jsonl --model reference",
+        "run --benchmark mine --problems p.jsonl --model reference",
     );
     let evaluate = format!("evaluate --problems p.jsonl --samples {}", run_dir(&place));
 
     assert_contains(&run_coordinator(&place, 0, &evaluate).stderr, LOST);
 
-    let with_benchmark = run_coordinator(&place, 0, &format!("{evaluate} --benchmark humaneval"));
+    let with_benchmark = run_coordinator(&place, 0, &format!("{evaluate} --benchmark mine"));
     assert!(!with_benchmark.stderr.contains(LOST), "{with_benchmark:#?}");
 }
 

@@ -22,7 +22,7 @@ const CHANGED_RUNS: [&str; 3] = [
     "--method ./mine.sh --method-arg rounds=3 --method-calls 7 --method-timeout 77",
 ];
 /// The paths that those runs leave as they are. Other tests cover them.
-const UNCHANGED_PATHS: [&str; 16] = [
+const UNCHANGED_PATHS: [&str; 17] = [
     "/checkers",
     "/completion/infill",
     "/data_set/benchmark/environment/id",
@@ -39,6 +39,7 @@ const UNCHANGED_PATHS: [&str; 16] = [
     "/neutral_sampling",
     "/prefill/text",
     "/quarantine/sha256",
+    "/statement_rules",
 ];
 
 struct Bench {

@@ -364,7 +364,7 @@ fn wrong_file_type_is_identified() {
             br#"{"b":1,"a\u001b":2}"#,
             "`FILE` has rows of an unknown schema, with the fields `b`, `a\\u{1b}`; known are the rows of APPS, BigCodeBench, \
              CodeContests, CodeContests+, CRUXEval, HumanEval, HumanEval+, HumanEval-Infilling, HumanEvalPack, LeetCodeDataset, LiveCodeBench, \
-             MBPP, MBPP+, MultiPL-E, TACO, Training set",
+             MBPP, MBPP+, MBPP-ET, MultiPL-E, TACO, Training set",
         ),
     ];
     for (bytes, expected) in cases {

@@ -111,9 +111,11 @@ fn each_program_has_both_verdicts() {
     assert_eq!(values_of("passed_official"), [true, true, false, false, false]);
 
     let record: Value = serde_json::from_str(&export(&place, "every-eval-ever")).unwrap();
-    let scores = &record["evaluation_results"];
-    assert_eq!(scores[0]["score_details"]["score"], 0.4);
-    assert_eq!(scores[1]["score_details"]["score"], 0.7);
+    let pass_at = |k: usize| {
+        let score = &record["evaluation_results"][k - 1]["score_details"]["score"];
+        format!("{:.4}", score.as_f64().unwrap())
+    };
+    assert_eq!([1, 2].map(pass_at), ["0.4000", "0.7000"]);
 
     let log: Value = serde_json::from_str(&export(&place, "inspect")).unwrap();
     assert_eq!(log["results"]["scores"][1]["metrics"]["accuracy"]["value"], 0.4);

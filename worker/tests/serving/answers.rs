@@ -80,7 +80,7 @@ fn reply_includes_program_and_tests() {
         difference,
     );
     let expected = json!({
-        "passed": false, "verdict": "WA", "scores": {}, "benchmark": "CodeContests", "source_id": "twice",
+        "passed": false, "verdict": "WA", "scores": {"official": false}, "benchmark": "CodeContests", "source_id": "twice",
         "joined": false, "program": format!("{code}\n"), "patched": ["import math"], "warnings": [],
         "answer_warnings": [],
         "passed_tests": 2, "total": 3, "first_failed": 2, "tests": [test(1, "public"), failed, test(3, "private")],

@@ -296,7 +296,7 @@ mod tests {
             ),
             (
                 with("comparator", json!("x")),
-                "field `comparator`: no comparator is called `x`: expected `code-contests`, `tokens`, `lines`, \
+                "field `comparator`: no comparator is called `x`: expected `code-contests`, `strict`, `tokens`, `lines`, \
                  `exact`, `float`, `float:abs=1e-6,rel=1e-6`, `unordered-lines`, `livecodebench`, `checker:FILE` or `interactor:FILE`",
             ),
             (
