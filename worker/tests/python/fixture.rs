@@ -113,11 +113,10 @@ impl Fixture {
     pub(crate) fn run_plainly(&self, input: &[u8]) -> Outcome {
         let mut command = Command::new("/usr/bin/setsid");
         command.arg(&self.interpreter.executable).arg("main.py");
-        // Outside a sandbox, the interpreter needs no `sitecustomize.py` of ours.
-        let variables = self.interpreter.environment.iter().cloned();
-        command
-            .env_clear()
-            .envs(variables.filter(|(_, value)| value != SERVER_DIRECTORY));
+        command.env_clear();
+        for (name, value) in &self.interpreter.environment {
+            command.env(name, self.with_directory(value));
+        }
         let command = command.current_dir(self.work()).stdin(stdin(input));
         let mut child = command
             .stdout(Stdio::piped())

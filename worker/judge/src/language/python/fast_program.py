@@ -222,8 +222,14 @@ def end(error):
     status, kills = 0, False
     if isinstance(error, SystemExit):
         status = plain_status(error)
-        if status is None:
+        # It depends on the release whether exit handlers still find `__file__`.
+        if status is None or "atexit" in sys.modules:
             return error
+    elif isinstance(error, KeyboardInterrupt) and type(error) is not KeyboardInterrupt:
+        # It depends on the release whether a subclass ends the process with a signal.
+        show(error)
+        sys.excepthook = lambda kind, error, trace: None
+        return error
     else:
         if error is not None:
             status, kills = 1, type(error) is KeyboardInterrupt
