@@ -198,6 +198,7 @@ fn finish_method_run(archive: &UnpackedArchive) -> String {
 
 /// Asserts that a summary has kept all its values, apart from the paths, which have moved.
 fn assert_same_summary(before: &Value, now: &Value) {
+    let before = &without_retired_keys(before.clone());
     let [before, now] = [before, &under_keys_of(before, now)].map(|it| format!("{it:#}"));
     let pairs = before.lines().zip(now.lines());
     let changed = Vec::from_iter(
@@ -206,6 +207,19 @@ fn assert_same_summary(before: &Value, now: &Value) {
             .take(10),
     );
     assert_eq!(changed, []);
+}
+
+/// Removes the two keys that served only the hint of release 0.9 about `code_contests:checked`.
+fn without_retired_keys(mut summary: Value) -> Value {
+    for (path, key) in [
+        ("/summary/failures", "several_answers"),
+        ("/summary/provenance/data_set/benchmark", "variant_with_checkers"),
+    ] {
+        if let Some(Value::Object(fields)) = summary.pointer_mut(path) {
+            fields.retain(|name, _| name != key);
+        }
+    }
+    summary
 }
 
 /// Judges the runs that were made with `--generate-only`. They must keep their cost.
