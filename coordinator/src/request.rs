@@ -10,7 +10,7 @@ pub mod judging;
 pub mod machine;
 pub mod method;
 pub mod options;
-pub mod stored_data;
+pub mod variant_data;
 
 use std::path::{Path, PathBuf};
 

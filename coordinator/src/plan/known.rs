@@ -15,7 +15,7 @@ use super::older_releases::protocol::{self, EarlierSettings};
 use super::older_releases::questions::PackageQuestions;
 use super::token_limit::LimitRule;
 use crate::request::RunPurpose;
-use crate::request::stored_data::StoredData;
+use crate::request::variant_data::VariantData;
 use crate::spec::former_judging::FormerJudging;
 
 /// What is kept of a run's specification in order to compare it with others.
@@ -65,8 +65,8 @@ pub struct KnownRun {
     /// The benchmark, or else the file of problems.
     pub(super) data_set: String,
     pub(super) title: String,
-    /// How it has read the user's files.
-    pub stored_data: Option<StoredData>,
+    /// The user's files that it has read as a variant.
+    pub variant_data: Option<VariantData>,
 }
 
 /// A run that an earlier command has made.
@@ -190,7 +190,7 @@ impl KnownRun {
             may_ignore_own_judging: protocol::may_ignore_own_judging(&spec.version),
             kept: KeptSettings::new(spec),
             title: spec.data_set.name.clone(),
-            stored_data: StoredData::from_data_set(&spec.data_set),
+            variant_data: VariantData::from_data_set(&spec.data_set),
             model: spec.session.model.clone(),
             data_set: benchmark.unwrap_or_else(|| spec.data_set.path.clone()),
         }

@@ -16,7 +16,7 @@ use super::baseline::StageOptions;
 use super::calls::CallOptions;
 use super::judging::JudgingOptions;
 use super::method::MethodOptions;
-use super::stored_data::StoredData;
+use super::variant_data::VariantData;
 
 /// The default for `--attempts-max`.
 pub const ATTEMPTS_MAX: u32 = 3;
@@ -70,8 +70,8 @@ pub struct RunOptions {
     pub baseline_temperature: Option<OrNone>,
     /// The token limit that such a comparison has chosen for its model.
     pub comparison_limit: Option<u32>,
-    /// How the stored runs of the experiment have read the user's files.
-    pub stored_data: BTreeSet<StoredData>,
+    /// The files that the stored runs of the experiment have read as a variant.
+    pub stored_data: BTreeSet<VariantData>,
     /// Set for a later stage of a baseline.
     pub stage: Option<StageOptions>,
     /// The flags of the command line and of the experiment's file, for warnings about those without an effect.

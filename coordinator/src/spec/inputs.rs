@@ -25,7 +25,7 @@ use crate::note_language;
 use crate::problem_cache::ProblemCache;
 use crate::request::SampleSource;
 use crate::request::options::RunOptions;
-use crate::request::stored_data::{ReadAs, StoredData};
+use crate::request::variant_data::VariantData;
 use crate::spec::announcement::uncapitalised;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::build::call_settings;
@@ -377,7 +377,7 @@ impl RunInputs {
     fn list_problems(
         &self,
         cache: &ProblemCache,
-        stored: &BTreeSet<StoredData>,
+        stored: &BTreeSet<VariantData>,
         messages: &mut MessageList,
     ) -> anyhow::Result<(Arc<LoadedDataset>, ProblemOrigin)> {
         match &self.problems {
@@ -433,7 +433,7 @@ fn list_named(
     paths: &[PathBuf],
     choice: Option<&BenchmarkChoice>,
     purpose: RowPurpose,
-    stored: &BTreeSet<StoredData>,
+    stored: &BTreeSet<VariantData>,
     messages: &mut MessageList,
 ) -> anyhow::Result<(Arc<LoadedDataset>, ProblemOrigin)> {
     let hub = Hub::from_environment();
@@ -447,7 +447,7 @@ fn list_named(
     let loaded = match (&benchmark_files, choice) {
         (Some(files), _) => cache.list(purpose, files, named)?,
         (None, Some(choice)) => choice.list_given(cache, paths, purpose, stored, messages)?,
-        (None, None) => list_recognised(cache, paths, purpose, stored, messages)?,
+        (None, None) => cache.list(purpose, paths, None)?,
     };
     note_files(&loaded, messages);
 
@@ -481,38 +481,6 @@ fn list_named(
         named,
     };
     Ok((loaded, origin))
-}
-
-/// Lists problems by the benchmark that recognises their rows. If the runs of the experiment have read these files as
-/// the benchmark that it extends, that choice stays, so that the experiment finds its samples.
-fn list_recognised(
-    cache: &ProblemCache,
-    paths: &[PathBuf],
-    purpose: RowPurpose,
-    stored: &BTreeSet<StoredData>,
-    messages: &mut MessageList,
-) -> anyhow::Result<Arc<LoadedDataset>> {
-    let loaded = cache.list(purpose, paths, None)?;
-    let was_read_as = |title: &str| {
-        stored.contains(&StoredData {
-            read_as: ReadAs::Recognised(title.to_owned()),
-            sha256: loaded.info.sha256,
-        })
-    };
-
-    let mut built_in = Benchmark::built_in().iter();
-    if !was_read_as(&loaded.info.layout.title)
-        && let Some(earlier) = built_in.find(|benchmark| was_read_as(&benchmark.title))
-        && let Ok(as_before) = cache.list(purpose, paths, Some(earlier))
-        && exposed_tests_warning(&as_before).is_some()
-    {
-        messages.notice(format!(
-            "this experiment began with these rows as {}, and keeps that; a new experiment reads them as {}",
-            earlier.title, loaded.info.layout.title
-        ));
-        return Ok(as_before);
-    }
-    Ok(loaded)
 }
 
 /// Returns a warning if the hidden tests of an extended benchmark are read as public ones.

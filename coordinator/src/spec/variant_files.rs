@@ -10,7 +10,7 @@ use roundhouse_proto::Digest;
 
 use crate::message_list::MessageList;
 use crate::problem_cache::ProblemCache;
-use crate::request::stored_data::{ReadAs, StoredData};
+use crate::request::variant_data::VariantData;
 use crate::spec::benchmark::BenchmarkChoice;
 
 impl BenchmarkChoice {
@@ -46,7 +46,7 @@ impl BenchmarkChoice {
         cache: &ProblemCache,
         paths: &[PathBuf],
         purpose: RowPurpose,
-        stored: &BTreeSet<StoredData>,
+        stored: &BTreeSet<VariantData>,
         messages: &mut MessageList,
     ) -> Result<Arc<LoadedDataset>, DatasetError> {
         let list = |paths: &[PathBuf]| cache.list(purpose, paths, Some(self.benchmark));
@@ -56,10 +56,9 @@ impl BenchmarkChoice {
         let variant = self.named.as_deref().unwrap_or_default();
 
         let of_variant = list(&files)?;
-        let read_as = ReadAs::Variant(variant.to_owned());
         let stored_digests: Vec<Digest> = stored
             .iter()
-            .filter(|data| data.read_as == read_as && data.sha256 != of_variant.info.sha256)
+            .filter(|data| data.variant == variant && data.sha256 != of_variant.info.sha256)
             .map(|data| data.sha256)
             .collect();
         if !stored_digests.is_empty()

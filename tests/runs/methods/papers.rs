@@ -130,25 +130,6 @@ fn altered_copies_hide_extended_assertions() {
 }
 
 #[test]
-fn experiment_that_showed_all_assertions_is_not_paid_again() {
-    let place = TestDir::new();
-    // This has `problems.jsonl`, and the experiment `paper`, in which release 0.10 read those rows as MBPP.
-    let archive = roundhouse_tests::workspace().join("tests/stored/extended-experiment.tar.gz");
-    let unpacked = place.command("tar".as_ref()).arg("-xzf").arg(archive).status();
-    assert!(unpacked.unwrap().success());
-    let server = answering(ABSOLUTE);
-    let flags = "--method direct --generate-only";
-
-    let repeated = run_words(&place, &server, &format!("{flags} --name paper"), 0);
-    assert_has(&repeated.stderr, "this experiment began with these rows as MBPP");
-    assert_has(&repeated.stderr, "the model sees all of their tests");
-    assert_eq!(server.calls_n(), 0);
-
-    run_words(&place, &server, &format!("{flags} --name other"), 0);
-    assert_nothing_hidden_was_sent(&server);
-}
-
-#[test]
 fn extended_assertions_are_hidden_or_named() {
     let place = place_with_extended_assertions();
     let server = answering(IDENTITY);

@@ -262,7 +262,7 @@ impl<'a> RunPreparer<'a> {
         }
 
         if self.request.is_experiment {
-            run.options.stored_data.clone_from(&self.history.stored_data);
+            run.options.stored_data.clone_from(&self.history.variant_data);
         }
         let problems = inputs.load_with(&run.options, self.cache, messages)?;
         if self.request.output == FleetOutput::Follow && !self.request.is_experiment {

@@ -254,7 +254,10 @@ impl<'l> CodeUnit<'l> {
     /// Returns the name of the function or class that the unit defines.
     fn name(&self) -> Option<&'l str> {
         let header = self.0.iter().find(|line| !line.masked.starts_with('@'))?;
-        defined(&header.masked).filter(|_| header.indent == 0)
+        if header.indent > 0 {
+            return None;
+        }
+        defined(&header.masked)
     }
 
     fn is_import(&self, version: ExtractionVersion) -> bool {

@@ -321,7 +321,7 @@ fn init_on_host(
     // The init must own these files, so that it can remove them. No fork server runs here, so only a variable can lead to
     // the servers' files.
     let is_named = setup.environment.iter().any(|(_, value)| value == tree::SERVERS);
-    if let Some(texts) = server_files.filter(|_| is_named) {
+    if is_named && let Some(texts) = server_files {
         tree::write_server_files(&scratch.directories().root, setup, texts).step("write to the scratch")?;
     }
     let mut environment = environment_on_host(setup, &home);

@@ -480,8 +480,12 @@ pub(super) fn link_modules(scratch: &ScratchDirectories, setup: &SandboxSetup) -
 
     let mut has_links = false;
     for directory in &setup.module_dirs {
-        for module in &setup.runtime {
-            let Some(name) = module.file_name().filter(|_| module.parent() == Some(directory)) else {
+        let modules = setup
+            .runtime
+            .iter()
+            .filter(|path| path.parent() == Some(directory));
+        for module in modules {
+            let Some(name) = module.file_name() else {
                 continue;
             };
             match symlinkat(module, &scratch.root, place.join(name)) {

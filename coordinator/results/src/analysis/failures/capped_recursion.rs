@@ -119,7 +119,8 @@ fn repeated_functions(traceback: &str) -> BTreeSet<&str> {
 
 /// Whether `cache` or `lru_cache` decorates a function of this name, or is called with it.
 fn is_memoised(name: &str, source: &str) -> bool {
-    let (definition, argument) = (format!("def {name}("), format!("({name})"));
+    let definition = format!("def {name}(");
+    let argument = format!("({name})");
 
     let mut is_decorated = false;
     for line in code_lines(source).filter(|line| !line.is_empty()) {

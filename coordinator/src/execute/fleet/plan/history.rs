@@ -12,7 +12,7 @@ use roundhouse_results::model::run_data::RunData;
 use crate::client::CoordinatorConnection;
 use crate::client::run_files::{fetch_file, fetch_summary};
 use crate::client::seen::SeenRun;
-use crate::request::stored_data::StoredData;
+use crate::request::variant_data::VariantData;
 
 /// How many of the latest runs are searched for a method's name, outside an experiment.
 const SEARCHED_RUNS_MAX: usize = 100;
@@ -24,8 +24,8 @@ pub(crate) struct ExperimentHistory {
     pub(crate) superseded: BTreeSet<RunId>,
     /// The runs of external methods, the newest first.
     pub(crate) methods: Vec<(RunId, MethodId)>,
-    /// How the runs have read the user's files.
-    pub(crate) stored_data: BTreeSet<StoredData>,
+    /// The user's files that the runs have read as a variant.
+    pub(crate) variant_data: BTreeSet<VariantData>,
 }
 
 impl ExperimentHistory {
@@ -51,8 +51,8 @@ impl ExperimentHistory {
             let spec = client.spec_of(run).await?;
             history.superseded.extend(spec.superseded);
             history
-                .stored_data
-                .extend(StoredData::from_data_set(&spec.data_set));
+                .variant_data
+                .extend(VariantData::from_data_set(&spec.data_set));
             history
                 .methods
                 .extend(spec.session.external.map(|method| (run.run, method.id)));

@@ -259,7 +259,7 @@ impl<'a> DirectoryPlanner<'a> {
         };
 
         let stored_runs = self.stored.runs.iter().map(|stored| &stored.run);
-        request.options.stored_data = stored_runs.filter_map(|run| run.stored_data.clone()).collect();
+        request.options.stored_data = stored_runs.filter_map(|run| run.variant_data.clone()).collect();
 
         let mut resolved = resolve(LocalRun::new(request, self.approval, server), messages)?;
         if let Some(defaults) = resolved.defaults.take()
