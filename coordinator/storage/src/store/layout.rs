@@ -14,7 +14,6 @@
 //! ```
 
 use std::borrow::Cow;
-
 use std::collections::BTreeMap;
 use std::ops::Range;
 
