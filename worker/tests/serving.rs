@@ -233,6 +233,9 @@ fn shell_script_that_exits_before_its_test_fails() {
         ("f() { echo 1; }", "test $(f) = 1; exit", true),
         ("f() { echo 2; }\nexit 0", "test $(f) = 1; exit", false),
         ("f() {\n  echo 1", "}\ntest $(f) = 1", true),
+        ("echo hello | grep -q bye", "test $? = 0", false),
+        ("(exit 3)", "test $? = 3", true),
+        ("set -e\nfalse && true", "test $? = 1", true),
     ] {
         let reply = service
             .client

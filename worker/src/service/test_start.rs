@@ -17,10 +17,12 @@ const STATEMENTS: [(&str, &str); 6] = [
     ("javascript", NODE),
     ("typescript", NODE),
     ("php", "fwrite(STDOUT, 'LEFT' . 'RIGHT');"),
-    ("bash", "builtin printf %s%s LEFT RIGHT"),
+    ("bash", BASH),
 ];
 const PYTHON: &str = "__import__('os').write(1, b'LEFT' + b'RIGHT')";
 const NODE: &str = r#"eval("process.stdout.write('LEFT' + 'RIGHT')");"#;
+/// The test may read the program's last status in `$?`. Before `&&`, a failure does not end a script that has `set -e`.
+const BASH: &str = "(status=$?; builtin printf %s%s LEFT RIGHT; builtin exit $status) && builtin true";
 /// The keywords that continue a statement, so that no other statement can come before them.
 const CLAUSES: &str = "catch, done, elif, else, elseif, esac, except, fi, finally";
 /// The import that must be the first statement of a Python file.
