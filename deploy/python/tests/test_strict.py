@@ -28,8 +28,8 @@ def test_outputs_are_compared_strictly(judge, expected, right, wrong):
     row = {"problem_id": 0, "question": "", "input_output": tests}
     answers = [fenced(f"print({output!r})") for output in (right, wrong)]
     assert CodeReward(judge).score(answers * 2, [tests, tests, row, row]) == [1.0, 0.0] * 2
-    if wrong != "yes N0":
-        assert judge.judge(row, answers[1]).passed
+    # The comparator of APPS rejects only another word or another letter case.
+    assert judge.judge(row, answers[1]).passed == (wrong not in ("yes N0", "ab"))
         assert CodeReward(judge, comparator="code-contests").score(answers, [tests] * 2) == [1.0, 1.0]
 
 

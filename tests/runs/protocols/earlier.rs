@@ -32,9 +32,13 @@ fn shouting() -> ModelServer {
 
 #[test]
 #[ignore = "slow tier"]
-fn judging_rules_of_a_protocol_need_the_benchmark_flag() {
+fn time_limit_of_a_protocol_needs_the_benchmark_flag() {
     let (place, server) = (place(), shouting());
-    for (flags, passed, time_limit) in [("--method direct", 1, "10s"), ("--benchmark apps", 0, "4s")] {
+    for (flags, passed, time_limit) in [
+        ("--method direct --comparator code-contests", 1, "10s"),
+        ("--method direct", 0, "10s"),
+        ("--benchmark apps", 0, "4s"),
+    ] {
         run(&place, &server, &format!("--problems apps.jsonl {flags}"));
         let summary = summary(&place);
         assert_eq!(
