@@ -64,7 +64,8 @@ pub struct KnownRun {
     pub(super) model: String,
     /// The benchmark, or else the file of problems.
     pub(super) data_set: String,
-    pub(super) title: String,
+    /// The name of its data set.
+    pub title: String,
     /// The user's files that it has read as a variant.
     pub variant_data: Option<VariantData>,
 }

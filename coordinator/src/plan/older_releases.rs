@@ -28,7 +28,7 @@ pub struct OlderRuns<'a> {
     pub replaced: &'a [KnownRun],
     /// Reads the blobs of the stored runs.
     pub read_blob: BlobReader<'a>,
-    /// Which of them pass their wording and their extraction on.
+    /// Which of them pass their wording, their extraction and their judging on.
     pub scope: InheritanceScope,
     /// Whether the command has `--new`.
     pub reuse: Reuse,

@@ -8,7 +8,8 @@ use std::path::Path;
 
 use clap::{Args as _, Command, FromArgMatches as _};
 use roundhouse_core::run::{ModelAt, RunSpec};
-use roundhouse_proto::{Digest, ExtractionVersion, RepeatRules, TaskType};
+use roundhouse_proto::run::benchmark::ComparatorOrigin;
+use roundhouse_proto::{Digest, ExtractionVersion, GenerationMethod, RepeatRules, TaskType};
 use roundhouse_tests::run_fixture::Fixture;
 use serde_json::json;
 
@@ -314,6 +315,76 @@ fn experiment_keeps_its_extraction() {
         older.fit(&mut spec, "", &mut crate::message_list::MessageList::default());
         assert_eq!(spec.session.extraction_version.0, expected, "{model}");
     }
+}
+
+/// Returns `spec` as a command would submit it beside the `stored` runs.
+fn fitted(mut spec: RunSpec, stored: &[&RunSpec], scope: InheritanceScope) -> RunSpec {
+    let stored: Vec<StoredRun> = stored.iter().map(|spec| stored_run("stored", spec, 1)).collect();
+    let older = OlderRuns {
+        stored: &stored,
+        replaced: &[],
+        read_blob: &|_, _| None,
+        scope,
+        reuse: crate::request::Reuse::StoredRuns,
+        purpose: RunPurpose::Measured,
+    };
+
+    older.fit(&mut spec, "", &mut crate::message_list::MessageList::default());
+    spec
+}
+
+#[test]
+fn larger_run_under_a_name_keeps_its_extraction() {
+    let smaller = paid_run(|spec| {
+        spec.problems.truncate(1);
+        spec.session.extraction_version = ExtractionVersion::SEVENTH;
+    });
+    let larger = paid_run(|spec| spec.session.extraction_version = ExtractionVersion::CURRENT);
+    let mut unrelated = larger.clone();
+    unrelated.session.sampling.temperature = Some(0.123);
+
+    for (spec, scope, expected) in [
+        (&larger, InheritanceScope::Name, ExtractionVersion::SEVENTH),
+        (&larger, InheritanceScope::SameRun, ExtractionVersion::CURRENT),
+        (&unrelated, InheritanceScope::Name, ExtractionVersion::CURRENT),
+    ] {
+        let spec = fitted(spec.clone(), &[&smaller], scope);
+        assert_eq!(spec.session.extraction_version, expected);
+    }
+}
+
+#[test]
+fn first_related_run_decides_the_judging() {
+    use ComparatorOrigin::{Benchmark, OlderRelease};
+    use InheritanceScope::{Experiment, Name, SameRun};
+
+    let run = |origin, started_unix_us| {
+        paid_run(|spec| {
+            spec.data_set.benchmark.name = Some("code_contests".to_owned());
+            spec.data_set.benchmark.comparator_origin = origin;
+            spec.started.unix_us = started_unix_us;
+        })
+    };
+    let origin_beside = |stored: &[&RunSpec], scope| {
+        let spec = fitted(run(Benchmark, 9), stored, scope);
+        spec.data_set.benchmark.comparator_origin
+    };
+
+    let older = run(OlderRelease, 2);
+    assert_eq!(
+        origin_beside(&[&older, &run(Benchmark, 3)], Experiment),
+        OlderRelease
+    );
+    assert_eq!(
+        origin_beside(&[&older, &run(Benchmark, 1)], Experiment),
+        Benchmark
+    );
+    assert_eq!(origin_beside(&[&older], SameRun), OlderRelease);
+
+    let mut other_method = older;
+    other_method.session.method = GenerationMethod::SelfRepair;
+    assert_eq!(origin_beside(&[&other_method], Name), OlderRelease);
+    assert_eq!(origin_beside(&[&other_method], SameRun), Benchmark);
 }
 
 #[test]

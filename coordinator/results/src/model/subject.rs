@@ -116,6 +116,11 @@ impl RunLabel {
         }
     }
 
+    /// Whether `spec` has this model, and a method of this name.
+    pub fn has_model_and_method_of(&self, spec: &RunSpec) -> bool {
+        self.model == spec.session.model && self.method == spec.session.method_name()
+    }
+
     /// Names the method, with its version and its arguments.
     pub fn method(&self) -> String {
         full_name(&self.method, self.version, &self.arguments)

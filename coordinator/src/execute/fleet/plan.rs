@@ -169,6 +169,8 @@ impl<'a> RunPreparer<'a> {
             "add `--new`"
         };
         let mut wanted = self.planner.describe(&mut built, purpose, again, messages);
+        announcement::announce(&built.spec.data_set, messages);
+
         let version = wait_for(self.find_version(&mut wanted, &run.options.method))?;
         wait_for(self.renew_other_models(&wanted, &built.spec, messages))?;
 
@@ -316,7 +318,6 @@ impl<'a> RunPreparer<'a> {
             presets::fix_comparison_limit(&mut built.spec.session, limit);
         }
 
-        announcement::announce(&built.spec.data_set, messages);
         Ok(built)
     }
 }

@@ -43,7 +43,12 @@ impl OlderRuns<'_> {
             return;
         };
         let has_new_samples = shared < spec.problems.len();
-        if has_new_samples && matches!(self.scope, InheritanceScope::SameRun) {
+        let is_kept = match self.scope {
+            InheritanceScope::Experiment => true,
+            InheritanceScope::Name => shared > 0,
+            InheritanceScope::SameRun => !has_new_samples,
+        };
+        if !is_kept {
             return;
         }
 

@@ -51,9 +51,7 @@ impl OlderRuns<'_> {
             return (!same.limit_rule.suits_model()).then_some(FormerLimitsReason::SameRun);
         }
 
-        if matches!(self.scope, InheritanceScope::SameRun)
-            || self.all().any(|run| run.limit_rule.suits_model())
-        {
+        if self.scope != InheritanceScope::Experiment || self.all().any(|run| run.limit_rule.suits_model()) {
             return None;
         }
 

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
 use roundhouse_proto::run::benchmark::ComparatorOrigin;
 
 use super::OlderRuns;
@@ -24,19 +23,10 @@ impl OlderRuns<'_> {
             return;
         };
 
-        // An older run may have joined the experiment later, for example as the replay of a recording.
-        let wanted = RunFingerprints::compute(spec);
-        let is_current = |run: &KnownRun| {
-            run.former_judging.is_none() && run.fingerprints.relation_to(&wanted) == RunRelation::Same
-        };
-        if self.all().any(is_current) {
-            return;
-        }
-
         let has_rules = !spec.data_set.benchmark.mended.is_empty();
         if has_rules || former_comparator(spec) != spec.evaluation.comparator {
             messages.notice(format!(
-                "this experiment keeps comparing outputs as the release did that began it; for today's rules, {again}"
+                "outputs are compared as in the stored runs, which an older release began; for today's rules, {again}"
             ));
         }
         former.apply_to(spec);
@@ -44,17 +34,24 @@ impl OlderRuns<'_> {
 
     /// Returns the judging of the stored runs that an older release made with the benchmark and the comparator of `spec`.
     fn former_judging_for(&self, spec: &RunSpec) -> Option<FormerJudging> {
-        let comparator = former_comparator(spec).to_string();
-        let is_precedent = |run: &&KnownRun| {
-            let is_in_scope =
-                matches!(self.scope, InheritanceScope::Experiment) || run.model == spec.session.model;
-            is_in_scope
-                && run.title == spec.data_set.name
-                && run.fingerprints.part("comparator") == Some(&comparator)
+        let is_related = |run: &&KnownRun| {
+            let is_in_scope = match self.scope {
+                InheritanceScope::Experiment => true,
+                InheritanceScope::Name => run.model == spec.session.model,
+                InheritanceScope::SameRun => run.label.has_model_and_method_of(spec),
+            };
+            is_in_scope && run.title == spec.data_set.name
         };
-        let mut stored = self
-            .all()
-            .filter(is_precedent)
+        let related: Vec<&KnownRun> = self.all().filter(is_related).collect();
+
+        // A run with the former rules may also have joined a newer experiment, as the replay of a recording.
+        let first = related.iter().min_by_key(|run| run.started.unix_us)?;
+        first.former_judging.as_ref()?;
+
+        let comparator = former_comparator(spec).to_string();
+        let mut stored = related
+            .iter()
+            .filter(|run| run.fingerprints.part("comparator") == Some(&comparator))
             .filter_map(|run| run.former_judging.as_ref());
 
         if !names_checkers(spec) {

@@ -8,11 +8,13 @@ use super::questions::PackageQuestions;
 use super::wording;
 use crate::plan::known::{KnownRun, StoredRun};
 
-/// Which stored runs pass their wording and their extraction on to a wanted one.
-#[derive(Clone, Copy)]
+/// Which stored runs pass their wording, their extraction and their judging on to a wanted one.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum InheritanceScope {
     /// All of them, because the runs of an experiment are compared with each other.
     Experiment,
+    /// As for `SameRun`, and also those that have some of its samples, because runs under one name take them from each other.
+    Name,
     /// Only one that asked the same.
     SameRun,
 }
@@ -29,7 +31,7 @@ pub fn keep_earlier_wording(spec: &mut RunSpec, stored: &[StoredRun], scope: Inh
     if has_changed && is_asked(spec, stored) {
         return false;
     }
-    if matches!(scope, InheritanceScope::SameRun) && !is_asked(&earlier, stored) {
+    if scope != InheritanceScope::Experiment && !is_asked(&earlier, stored) {
         return false;
     }
 

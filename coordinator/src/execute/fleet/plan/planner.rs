@@ -119,7 +119,26 @@ impl FleetPlanner {
         {
             self.read_run(client, &run).await?;
         }
+        if is_experiment {
+            self.read_first_run_on(client, &wanted.data_set.name).await?;
+        }
         Ok(())
+    }
+
+    /// Adds the first run on a data set, unless one is stored already. A new model compares outputs like that run.
+    async fn read_first_run_on(&mut self, client: &CoordinatorConnection, title: &str) -> anyhow::Result<()> {
+        if self.stored().iter().any(|stored| stored.run.title == title) {
+            return Ok(());
+        }
+
+        let unread = self.unread.get_or_insert_default();
+        let listed_title = one_line(title, NAME_CHARS_MAX);
+        let Some(index) = unread.iter().position(|run| run.data_set == listed_title) else {
+            return Ok(());
+        };
+
+        let run = unread.remove(index);
+        self.read_run(client, &run).await
     }
 
     async fn read_run(&mut self, client: &CoordinatorConnection, run: &SeenRun) -> anyhow::Result<()> {
@@ -274,6 +293,7 @@ impl FleetPlanner {
             read_blob: &|_, _| None,
             scope: match wanted.calls.budget_group {
                 Some(_) => InheritanceScope::Experiment,
+                None if self.combines_samples => InheritanceScope::Name,
                 None => InheritanceScope::SameRun,
             },
             reuse: self.reuse,
