@@ -14,6 +14,8 @@ pub mod variant_data;
 
 use std::path::{Path, PathBuf};
 
+use roundhouse_proto::Comparator;
+
 use self::baseline::{BaselineOptions, BaselineSize};
 use self::command::TypedCommand;
 use self::machine::Machine;
@@ -101,6 +103,8 @@ pub struct SampleSource {
     pub keeps_sessions: bool,
     /// What is judged, if `path` is the directory of a run that has recorded its rules.
     pub run_content: Option<RunContent>,
+    /// The comparator of such a run, if it was an older release's default and the command takes today's.
+    pub former_comparator: Option<Comparator>,
 }
 
 /// The part of a run that is judged again.

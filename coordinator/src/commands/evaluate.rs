@@ -283,6 +283,7 @@ impl EvaluateArgs {
                 is_partial: self.partial,
                 keeps_sessions: is_run || self.evaluate_rounds,
                 run_content: None,
+                former_comparator: None,
             };
             past_run::complete(&mut options, &mut samples, messages)?;
             if options.benchmark.is_none() && options.problems.is_empty() {

@@ -94,6 +94,8 @@ pub struct RunDraft<'a> {
     pub eval_workers: u32,
     /// The detected environment of this machine, if the run is local.
     pub environment: Option<LocalEnvironment>,
+    /// The judging of an older release, if the planner has chosen it for the run.
+    pub former_judging: Option<FormerJudging>,
 }
 
 /// Builds the settings for a run's model calls.
@@ -193,6 +195,9 @@ impl<'a> RunDraft<'a> {
             source.protocol,
             messages,
         )?;
+        if let Some(given) = given {
+            given.note_changed_default(rules.comparator, messages);
+        }
         let quarantine = match &options.judging.quarantine {
             Some(path) => Some(read_quarantine(path, rules.comparator, loaded, messages)?),
             None => None,
@@ -222,6 +227,7 @@ impl<'a> RunDraft<'a> {
             workers: 0,
             eval_workers: 0,
             environment: None,
+            former_judging: None,
         };
         draft.survey.package_notes.left_out = left_out;
         draft.store_problems(given, messages)?;
@@ -237,7 +243,22 @@ impl<'a> RunDraft<'a> {
 
     /// Notes the range of the problems' contest dates, and any departures from the benchmark's protocol.
     pub fn announce(&self, started: WallTimestamp, messages: &mut MessageList) {
-        announcement::announce(&self.spec(started).data_set, messages);
+        let mut spec = self.spec(started);
+        self.keep_former_judging(&mut spec);
+        announcement::announce(&spec.data_set, messages);
+    }
+
+    fn keep_former_judging(&self, spec: &mut RunSpec) {
+        // A replay needs the test results that the recorded sessions had.
+        let replays_other_rules = self
+            .playback
+            .is_some_and(|playback| !playback.had_default_rules());
+        if replays_other_rules && !former_judging::names_checkers(spec) {
+            FormerJudging::Official.apply_to(spec);
+        }
+        if let Some(former) = &self.former_judging {
+            former.apply_to(spec);
+        }
     }
 
     /// Returns the environment that the run has on `host`, before its reference solutions are checked.
@@ -327,14 +348,7 @@ impl<'a> RunDraft<'a> {
             }
         }
 
-        // A replay needs the test results that the recorded sessions had.
-        if self
-            .playback
-            .is_some_and(|playback| !playback.had_default_rules())
-            && !former_judging::names_checkers(&spec)
-        {
-            FormerJudging::Official.apply_to(&mut spec);
-        }
+        self.keep_former_judging(&mut spec);
         Ok((spec, self.blobs))
     }
 

@@ -4,7 +4,7 @@ use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_answers::patch::PatchedProgram;
 use roundhouse_dataset::samples::{ProgramSample, SampleOptions, SampleSet};
 use roundhouse_dataset::{LoadedDataset, RowLayout, UnpackedProblem};
-use roundhouse_proto::AssemblyRules;
+use roundhouse_proto::{AssemblyRules, Comparator};
 use roundhouse_results::output::export::samples::rows_of_summary;
 
 use super::replies::StoredReplies;
@@ -22,6 +22,8 @@ pub struct GivenSamples {
     are_assembled: bool,
     /// The replies whose programs replace those of a run.
     replies: Option<StoredReplies>,
+    /// See [`SampleSource::former_comparator`].
+    former_comparator: Option<Comparator>,
 }
 
 impl GivenSamples {
@@ -59,7 +61,20 @@ impl GivenSamples {
             replies,
             are_assembled: source.run_content == Some(RunContent::Programs),
             is_partial: source.is_partial,
+            former_comparator: source.former_comparator,
         })
+    }
+
+    /// Says so if the samples come from a run whose rows had another default than `comparator`.
+    pub(super) fn note_changed_default(&self, comparator: Comparator, messages: &mut MessageList) {
+        if let Some(former) = self.former_comparator
+            && former != comparator
+        {
+            messages.notice(format!(
+                "the default comparator for these rows is now `{comparator}`, so the score may differ from the run's; \
+                 to judge like the run, add `--comparator {former}`"
+            ));
+        }
     }
 
     /// Assembles a problem's samples in the same way as a model's answers.

@@ -8,6 +8,7 @@ use std::io::BufReader;
 use std::path::Path;
 
 use roundhouse_proto::ExtractionVersion;
+use roundhouse_proto::run::benchmark::ComparatorOrigin;
 use roundhouse_results::analysis::recorded_rules::{FinalPrograms, RecordedRules};
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::summary::SummaryDocument;
@@ -65,7 +66,13 @@ pub fn complete(
     if run.evaluate_rounds && !samples.keeps_sessions {
         messages.warning("the run had `--evaluate-rounds`, but only its final programs are judged");
     }
-    kept_flags::keep(&run, options, messages)
+    kept_flags::keep(&run, options, messages)?;
+
+    let is_older = run.data_set.benchmark.comparator_origin == ComparatorOrigin::OlderRelease;
+    if is_older && options.benchmark.is_none() && options.judging.comparator.is_none() {
+        samples.former_comparator = run.comparator.parse().ok();
+    }
+    Ok(())
 }
 
 /// Reads a local run's specification, which exists from its start, or else the summary.

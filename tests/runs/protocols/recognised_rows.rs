@@ -62,3 +62,37 @@ fn rows_of_apps_get_its_comparator() {
     assert_eq!(passed(&[row(0, "abc", "ABC")], ECHO, ""), 0);
     assert_eq!(passed(&[row(0, "0.5001", "0.5")], ECHO, ""), 1);
 }
+
+#[test]
+fn judging_an_older_run_names_the_changed_default() {
+    let place = TestDir::new();
+    write(
+        &place,
+        "p.json",
+        &json!([own_row("shout", "abc", "ABC")]).to_string(),
+    );
+    write(
+        &place,
+        "s.json",
+        &json!([{"task_id": "shout", "solution": ECHO}]).to_string(),
+    );
+    let evaluate = |flags: &str| run_coordinator(&place, 0, &format!("evaluate --problems p.json {flags}"));
+    evaluate("--samples s.json --comparator code-contests");
+
+    // An older release had this comparator by default, and did not record who had chosen it.
+    let mut older = json(&place.path().join("baseline_results.json"));
+    let rules = &mut older["summary"]["provenance"]["data_set"]["benchmark"];
+    rules
+        .as_object_mut()
+        .unwrap()
+        .remove("comparator_origin")
+        .unwrap();
+    write(&place, "older/summary.json", &older.to_string());
+
+    let ran = evaluate("--samples older");
+    assert_contains(
+        &ran.stderr,
+        "to judge like the run, add `--comparator code-contests`",
+    );
+    assert_eq!(summary(&place)["passed"], 0);
+}

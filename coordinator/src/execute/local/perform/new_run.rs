@@ -426,9 +426,8 @@ impl<'a> NewRun<'a> {
 
         let (mut spec, mut parts) = draft.build_spec(started)?;
         if let Some(part) = self.run.part
-            && let Some(former) = &part.run.former_judging
+            && part.run.former_judging.is_some()
         {
-            former.apply_to(&mut spec);
             directory::add_stored_checkers(&part.experiment_dir, &spec, &mut parts)?;
         }
         spec.observed = observed::current(self.run, self.run.request.stages, &spec, &self.servers)?;
@@ -537,6 +536,7 @@ fn draft<'p>(
 
     draft.workers = run.generation_slots();
     draft.eval_workers = run.evaluation_slots(draft.workers.saturating_mul(4).min(60));
+    draft.former_judging = run.part.and_then(|part| part.run.former_judging.clone());
     Ok(draft)
 }
 
