@@ -62,7 +62,7 @@ use self::scores::ScoreTexts;
 use self::test_caveats::TestCaveatTexts;
 use self::warnings::WarningTexts;
 use self::workers::WorkerTexts;
-use crate::model::scores::{HarnessIdioms, SuiteScore, SuiteScores};
+use crate::model::scores::{HarnessIdioms, OfficialDeparture, SuiteScore, SuiteScores};
 use crate::model::subject::benchmark_name;
 use crate::statistics::pass_at::PassAt;
 use crate::statistics::score_range::ScoreRange;
@@ -190,7 +190,12 @@ words! {
         judgeable "  - 可判题目通过率: {}% ({}/{})" "  - Pass rate of judgeable problems: {}% ({}/{})",
         /// The line for one named score. Also used in REPORT.txt.
         named_score "  - 分数 {}: {}% ({}/{})" "  - Score {}: {}% ({}/{})",
-        official_score "  - 官方评测: {}% ({}/{}), 可与已发表的得分比较" "  - Official judge: {}% ({}/{}), comparable with published scores",
+        official_score "  - 官方评测: {}% ({}/{}), {}" "  - Official judge: {}% ({}/{}), {}",
+        comparable "可与已发表的得分比较" "comparable with published scores",
+        not_comparable "不能与已发表的得分比较, 因为{}" "not comparable with published scores, because {}",
+        fewer_tests "只运行了部分测试" "only some of the tests were run",
+        ignored_exit_status "忽略了程序的退出状态" "the programs' exit statuses were ignored",
+        round_checkers "各轮之间的公开测试用了检查器或误差容限" "checkers or tolerances judged the public tests between rounds",
         base_and_plus "  - 基础测试: {}% ({}/{}), 加上扩展测试: {}% ({}/{})" "  - Base tests: {}% ({}/{}), with the added tests: {}% ({}/{})",
         harness_idioms "  - 已通过、但写法可能被基准的官方评测判错的程序: {} ({}); 不计这些程序: {}% ({}/{})" "  - Passing programs that the benchmark's own harness may fail: {} ({}); without them: {}% ({}/{})",
         /// The line that counts the problems whose tests run in the program's process. Also used in REPORT.txt.
@@ -292,7 +297,25 @@ impl Texts {
     pub fn official_score(&self, suites: Option<&SuiteScores>) -> Option<String> {
         let score = suites?.values().find(|score| score.by_official_judge)?;
         let rate = format!("{:.2}", score.rate);
-        Some(fill(self.official_score, &[&rate, &score.passed, &score.total]))
+        let comparability = match score.departure {
+            Some(departure) => self.official_departure(departure),
+            None => self.comparable.to_owned(),
+        };
+
+        Some(fill(
+            self.official_score,
+            &[&rate, &score.passed, &score.total, &comparability],
+        ))
+    }
+
+    /// Says why the official judge's score is not comparable with published ones.
+    pub(crate) fn official_departure(&self, departure: OfficialDeparture) -> String {
+        let reason = match departure {
+            OfficialDeparture::Tests => self.fewer_tests,
+            OfficialDeparture::IgnoreExitStatus => self.ignored_exit_status,
+            OfficialDeparture::RoundCheckers => self.round_checkers,
+        };
+        fill(self.not_comparable, &[&reason])
     }
 
     /// Formats one line per named score of the benchmark. The `base` and `plus` scores share a line.

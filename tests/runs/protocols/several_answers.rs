@@ -196,6 +196,66 @@ fn right_output_is_not_repaired() {
 }
 
 #[test]
+fn official_score_says_why_it_is_not_comparable() {
+    for (flags, ending) in [
+        ("--method self-collaboration", "comparable with published scores"),
+        (
+            "--method self-repair",
+            "not comparable with published scores, because checkers or tolerances judged the public tests between rounds",
+        ),
+        (
+            "--method direct --tests public",
+            "not comparable with published scores, because only some of the tests were run",
+        ),
+        (
+            "--method direct --ignore-exit-status",
+            "not comparable with published scores, because the programs' exit statuses were ignored",
+        ),
+    ] {
+        let place = place_with_public_test();
+        let ran = run(&place, &server(OTHER_ANSWER), &format!("{DEFAULT} {flags}"));
+
+        let line = format!("  - Official judge: 0.00% (0/1), {ending}\n");
+        assert_contains(&ran.stdout, &line);
+        assert_contains(&file(&place, "REPORT.txt"), &line);
+
+        let table = format!("compare --table --cells official --lang en {}", run_dir(&place));
+        let outputs = [
+            run_coordinator(&place, 0, &table).stdout,
+            run_coordinator(&place, 0, &format!("{table} --format latex")).stdout,
+            export(&place, "every-eval-ever"),
+        ];
+        for output in outputs {
+            assert_eq!(output.contains(ending), ending.starts_with("not"), "{output}");
+        }
+    }
+}
+
+#[test]
+fn table_tells_the_two_scores_apart() {
+    let place = place();
+    let server = server(OTHER_ANSWER);
+    let note = "checkers or tolerances also accept right outputs that the official judge rejects";
+    let table =
+        |flags: &str| run_coordinator(&place, 0, &format!("compare --table --lang en {flags}")).stdout;
+
+    run(&place, &server, &format!("{DEFAULT} --method direct"));
+    let default = run_dir(&place);
+    assert_contains(&table(&default), note);
+    assert_contains(&table(&format!("{default} --format latex")), note);
+
+    for (flags, has_value) in [
+        (OFFICIAL, true),
+        (&format!("{DEFAULT} --comparator exact"), false),
+    ] {
+        run(&place, &server, &format!("{flags} --method direct"));
+        let both = table(&format!("{default} {} --cells official", run_dir(&place)));
+        assert_eq!(!both.contains("no value for official"), has_value, "{both}");
+        assert!(!both.contains(note), "{both}");
+    }
+}
+
+#[test]
 fn rule_judges_only_the_public_ones_of_a_methods_tests() {
     let method = r#"
 def solve(problem):

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::GenerationMethod;
-use roundhouse_proto::run::benchmark::DateWindow;
+use roundhouse_proto::run::benchmark::{DateWindow, OFFICIAL_SCORE};
 use serde::Serialize;
 
 use self::cell::{CellValue, ScoreCell, SharedSamples};
@@ -87,6 +87,9 @@ pub(crate) struct ScoreColumn {
     pub(crate) problems: usize,
     pub(crate) window: Option<DateWindow>,
     pub(crate) warning: Option<String>,
+    /// Whether Pass@1 follows statement rules in some run of this column.
+    #[serde(skip)]
+    pub(crate) has_statement_rules: bool,
     /// The names of the settings in which the runs of this column differ.
     pub(crate) differing: Vec<&'static str>,
     /// The names of the settings that some runs of this column have not recorded.
@@ -308,6 +311,7 @@ impl ScoreColumn {
             problems: first.solved.len(),
             window: runs.iter().find_map(|run| run.rules.window.clone()),
             warning: runs.iter().find_map(|run| run.rules.warning.clone()),
+            has_statement_rules: runs.iter().any(|run| !run.rules.mended.is_empty()),
             differing: scored_run::differing(runs),
             unknown: unknown_settings(runs),
             prices_differ: prices_differ(runs.iter().filter_map(|run| run.prices.as_ref())),
@@ -549,7 +553,12 @@ impl ScoreTable {
             });
         }
 
-        let score = cell.suites.as_ref()?.get(name)?;
+        let Some(score) = cell.suites.as_ref().and_then(|suites| suites.get(name)) else {
+            if name == OFFICIAL_SCORE && cell.is_official {
+                return cell.score.map(CellValue::from);
+            }
+            return None;
+        };
         // The samples of a problem are not independent, and a named score has no counts by problem.
         if cell.samples != self.columns[cell.column].problems {
             return Some(CellValue::without_interval(score.rate));

@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::run::benchmark::{NamedScores, OFFICIAL_SCORE};
-use roundhouse_proto::{EvaluationReport, ProblemSpec};
+use roundhouse_proto::{EvaluationReport, ProblemSpec, Tier};
 use roundhouse_text::number::percent;
+use strum::VariantArray as _;
 
-use crate::model::scores::{SuiteScore, SuiteScores};
+use crate::model::scores::{OfficialDeparture, SuiteScore, SuiteScores};
 
 /// Accumulates the number of passing programs per score as reports are read.
 #[derive(Default)]
 pub(super) struct SuitesCount {
     scores: NamedScores,
+    departure: Option<OfficialDeparture>,
     passed: BTreeMap<String, usize>,
 }
 
@@ -25,6 +27,7 @@ impl SuitesCount {
         Self {
             passed: names.map(|name| (name, 0)).collect(),
             scores,
+            departure: official_departure(spec),
         }
     }
 
@@ -43,14 +46,30 @@ impl SuitesCount {
         }
 
         let suite = |(name, &passed): (&String, &usize)| {
+            let by_official_judge = self.scores.has_official && name == OFFICIAL_SCORE;
             let score = SuiteScore {
                 passed,
                 total,
                 rate: percent(passed as f64, total as f64),
-                by_official_judge: self.scores.has_official && name == OFFICIAL_SCORE,
+                by_official_judge,
+                departure: if by_official_judge { self.departure } else { None },
             };
             (name.clone(), score)
         };
         Some(self.passed.iter().map(suite).collect())
+    }
+}
+
+/// Returns the gravest departure from the official judge, for a run that has statement rules.
+fn official_departure(spec: &RunSpec) -> Option<OfficialDeparture> {
+    let judging = &spec.evaluation;
+    if judging.tiers.len() < Tier::VARIANTS.len() {
+        Some(OfficialDeparture::Tests)
+    } else if judging.case_rules.ignore_exit_status {
+        Some(OfficialDeparture::IgnoreExitStatus)
+    } else if spec.session.runs_public_tests() && !spec.only_judges() {
+        Some(OfficialDeparture::RoundCheckers)
+    } else {
+        None
     }
 }

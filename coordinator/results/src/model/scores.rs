@@ -17,6 +17,21 @@ pub struct SuiteScore {
     /// Whether this is the official judge's score, and not one that the benchmark defines by tiers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) by_official_judge: bool,
+    /// Why that score is not comparable with published ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) departure: Option<OfficialDeparture>,
+}
+
+/// How a run has judged differently from the official judge, although it has that judge's comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum OfficialDeparture {
+    /// `--tests` has left out a tier.
+    Tests,
+    /// The run has `--ignore-exit-status`.
+    IgnoreExitStatus,
+    /// Statement rules have judged the public tests between rounds, so the method has had other feedback.
+    RoundCheckers,
 }
 
 /// Pass@1 of the problems in a split, of a difficulty, or both.

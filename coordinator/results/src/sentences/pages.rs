@@ -32,6 +32,7 @@ words! {
         samples_per_problem "每题样本数" "Samples per problem",
         named_score "分数 {}" "Score {}",
         official_score "官方评测, 可与已发表的得分比较" "Official judge, comparable with published scores",
+        departing_official_score "官方评测, 不能与已发表的得分比较" "Official judge, not comparable with published scores",
         model_options "模型选项" "Model options",
         started "开始时间" "Started",
         owner "提交者：{}" "Owner: {}",

@@ -8,6 +8,8 @@ words! {
         caption_of_cost "模型调用的成本（美元）。" "Cost of the model calls in US dollars.",
         no_value "没有 {} 的值" "no value for {}",
         own_wording "{}: 提示词的结构与基准相同，但不是原文措辞" "{}: the built-in prompt has the benchmark's structure, but not its wording",
+        statement_rules "检查器或误差容限也接受被官方评测判错的正确输出" "checkers or tolerances also accept right outputs that the official judge rejects",
+        official_cells "{}; 要与已发表的得分比较，请使用 `--cells official`" "{}; to compare with published scores, use `--cells official`",
         problems "{} 题" "{} problem{s}",
         unknown "未知数据集" "unknown data set",
         best "本列最高分" "the best score of its column",

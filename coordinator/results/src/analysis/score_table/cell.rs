@@ -1,6 +1,6 @@
 //! A cell of the table of scores, which holds one run's results.
 
-use roundhouse_proto::run::benchmark::ProtocolDeparture;
+use roundhouse_proto::run::benchmark::{OFFICIAL_SCORE, ProtocolDeparture};
 use serde::Serialize;
 
 use super::settings::RunSetting;
@@ -8,7 +8,7 @@ use crate::model::answered_by::AnsweringModel;
 use crate::model::caveat::Caveat;
 use crate::model::method_faults::MethodFaults;
 use crate::model::retry::SampleCost;
-use crate::model::scores::{MeanPoints, SuiteScores};
+use crate::model::scores::{MeanPoints, OfficialDeparture, SuiteScores};
 use crate::model::test_caveats::TestCaveats;
 use crate::model::unequal_workers::UnequalWorkers;
 use crate::statistics::pass_at::PassAt;
@@ -51,6 +51,9 @@ pub(crate) struct ScoreCell {
     /// As in summary.json. `None` for an unfinished run.
     pub(crate) pass_at_k: Option<Vec<PassAt>>,
     pub(super) suites: Option<SuiteScores>,
+    /// Whether only the benchmark's official comparison has judged the run, so that Pass@1 is its official score too.
+    #[serde(skip)]
+    pub(super) is_official: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) points: Option<MeanPoints>,
     /// `None` for an unfinished run, and if a model has no price.
@@ -84,6 +87,11 @@ impl ScoreCell {
         self.shares_samples
             .iter()
             .any(|other| other.column == self.column)
+    }
+
+    /// Returns why the run's official score is not comparable with published ones.
+    pub(crate) fn official_departure(&self) -> Option<OfficialDeparture> {
+        self.suites.as_ref()?.get(OFFICIAL_SCORE)?.departure
     }
 
     /// Returns the departures that get a mark. Our own wording of a prompt is the same for every model, so it gets none.

@@ -194,6 +194,7 @@ fn unplaced_cell(
         shares_samples: Vec::new(),
         pass_at_k: None,
         suites: None,
+        is_official: has_official_comparison(summary),
         points: None,
         cost_usd: None,
         sample_cost: run.cost_of_one_sample(),
@@ -215,6 +216,34 @@ fn unplaced_cell(
         cell.cost_usd = summary.exact_usd();
     }
     cell
+}
+
+/// Whether a run has compared all outputs as its benchmark's official judge does.
+fn has_official_comparison(summary: &SummaryDocument) -> bool {
+    let Some(run) = &summary.provenance else {
+        return false;
+    };
+    let rules = summary.rules();
+    if !rules.mended.is_empty() {
+        return false;
+    }
+
+    if let Some(departures) = &summary.departures {
+        let mut settings = departures.iter().map(|departure| departure.setting.as_str());
+        return !settings.any(|setting| setting == "comparator" || setting == "checkers");
+    }
+
+    // A variant with other checkers than the official ones has a warning.
+    let has_official_checkers = rules.has_checkers && rules.warning.is_none();
+    is_usual_comparator(&run.comparator) && (run.checkers.is_empty() || has_official_checkers)
+}
+
+/// Whether a benchmark without a protocol usually has this comparator.
+fn is_usual_comparator(name: &str) -> bool {
+    matches!(
+        name.parse(),
+        Ok(Comparator::CodeContests | Comparator::LiveCodeBench)
+    )
 }
 
 /// A run that is not in the table.
@@ -279,9 +308,8 @@ pub(super) fn unusual_rules(run: &ScoredRun) -> Vec<String> {
         return Vec::new();
     }
 
-    let usual = [Comparator::CodeContests, Comparator::LiveCodeBench].map(|rule| Some(rule.to_string()));
     let is_unusual = |setting: &RunSetting| match setting.name {
-        "comparator" => !usual.contains(&setting.value),
+        "comparator" => !setting.value.as_deref().is_some_and(is_usual_comparator),
         name => ["tests", "ignore-exit-status"].contains(&name),
     };
 

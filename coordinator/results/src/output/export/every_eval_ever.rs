@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::{
     ExportError, ExportOutput, ExportRequest, ExportedCall, ExportedRun, ProblemResult, document, json_lines,
 };
+use crate::sentences::EN;
 use crate::statistics::pass_at::{PassAt, SampleCounts, estimate_each_k};
 
 /// The version of both schemas.
@@ -234,6 +235,9 @@ fn result(run: &ExportedRun, k: u32, description: &str, score: &Value) -> Value 
     }
     if let Some(warning) = &run.summary.rules().warning {
         details["benchmark_warning"] = warning.as_str().into();
+    }
+    if let Some(departure) = run.summary.official_score().and_then(|score| score.departure) {
+        details["judge_warning"] = EN.official_departure(departure).into();
     }
     if let Some(caveats) = run.caveat_text() {
         details["caveats"] = caveats.into();

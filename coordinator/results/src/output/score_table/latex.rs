@@ -93,12 +93,17 @@ impl ScoreTable {
         line(&settings.join(", "))
     }
 
-    /// Returns at most one note for each column, and one about the wording of the prompts.
+    /// Returns at most one note for each column, those on official scores, and one about the wording of the prompts.
     fn short_notes(&self) -> impl Iterator<Item = String> {
         let wording = self.wording_note(&EN, |column| self.title_of(column));
+        let columns = self.columns.iter().enumerate();
+        let official =
+            columns.flat_map(|(index, column)| self.official_notes(index, &self.title_of(column), &EN));
+
         self.columns
             .iter()
             .filter_map(|column| self.short_note(column))
+            .chain(official)
             .chain(wording)
     }
 
@@ -111,6 +116,7 @@ impl ScoreTable {
             notes.push(fill(EN.scores.differing, &[&settings::listed(&column.differing)]));
         }
         notes.extend(self.price_note(column, &EN));
+        notes.extend(self.statement_rules_note(column, &EN));
         notes.extend(column.warning.clone());
 
         (!notes.is_empty()).then(|| format!("{}: {}", self.title_of(column), notes.join("; ")))

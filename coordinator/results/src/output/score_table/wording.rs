@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::amounts::usd;
-use roundhouse_proto::run::benchmark::ProtocolDeparture;
+use roundhouse_proto::run::benchmark::{OFFICIAL_SCORE, ProtocolDeparture};
 use serde::Serialize;
 
 use crate::analysis::score_table::cell::{ScoreCell, ScoreRank};
@@ -257,6 +257,10 @@ impl ScoreTable {
                 self.price_note(column, texts)
                     .map(|note| format!("{name}: {note}")),
             );
+            if let Some(note) = self.statement_rules_note(column, texts) {
+                notes.push(format!("{name}: {}", fill(words.official_cells, &[&note])));
+            }
+            notes.extend(self.official_notes(index, &name, texts));
             notes.extend(self.cell_notes(index, &name, texts, &of_cell));
         }
 
@@ -289,6 +293,26 @@ impl ScoreTable {
     pub(super) fn price_note(&self, column: &ScoreColumn, texts: &Texts) -> Option<String> {
         let applies = self.measure == CellMeasure::Cost && column.prices_differ;
         applies.then(|| texts.scores.prices_differ.to_owned())
+    }
+
+    /// Says so if the scores that a column shows are not those of the official judge.
+    pub(super) fn statement_rules_note(&self, column: &ScoreColumn, texts: &Texts) -> Option<String> {
+        let shows_passes = matches!(self.measure, CellMeasure::PassAt1 | CellMeasure::PassAt(_));
+        (shows_passes && column.has_statement_rules).then(|| texts.scores.statement_rules.to_owned())
+    }
+
+    /// Names the rows whose official score is shown in the column called `name`, but is not comparable with published ones.
+    pub(super) fn official_notes(&self, column: usize, name: &str, texts: &Texts) -> Vec<String> {
+        if !matches!(&self.measure, CellMeasure::Named(score) if score == OFFICIAL_SCORE) {
+            return Vec::new();
+        }
+
+        self.cell_notes(column, name, texts, |cell| {
+            let note = cell
+                .official_departure()
+                .map(|departure| texts.official_departure(departure));
+            note.into_iter().collect()
+        })
     }
 
     /// Returns the name of a column's benchmark, with its details if the benchmark has several columns.
