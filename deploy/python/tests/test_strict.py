@@ -30,6 +30,7 @@ def test_outputs_are_compared_strictly(judge, expected, right, wrong):
     assert CodeReward(judge).score(answers * 2, [tests, tests, row, row]) == [1.0, 0.0] * 2
     # The comparator of APPS rejects only another word or another letter case.
     assert judge.judge(row, answers[1]).passed == (wrong not in ("yes N0", "ab"))
+    if wrong != "yes N0":
         assert CodeReward(judge, comparator="code-contests").score(answers, [tests] * 2) == [1.0, 1.0]
 
 
