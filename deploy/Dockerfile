@@ -14,7 +14,7 @@
 # EVAL_PACKAGES  extra system packages for those images, such as `python3-pandas`, or compilers; README.md lists some.
 # ROUNDHOUSE_COMMIT  the commit that `--version` names, since the build sees no Git repository.
 
-ARG BUILD_IMAGE=rust:1.95-bookworm
+ARG BUILD_IMAGE=rust:1.100-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 ARG EVAL_IMAGE=debian:bookworm-slim
 

@@ -11,7 +11,7 @@ x-build: &build
   context: ..
   dockerfile: deploy/Dockerfile
   args: &build-args
-    BUILD_IMAGE: ${BUILD_IMAGE:-rust:1.95-bookworm}
+    BUILD_IMAGE: ${BUILD_IMAGE:-rust:1.100-bookworm}
     BASE_IMAGE: ${BASE_IMAGE:-debian:bookworm-slim}
     EVAL_IMAGE: ${EVAL_IMAGE:-debian:bookworm-slim}
     EVAL_PACKAGES: ${EVAL_PACKAGES:-}

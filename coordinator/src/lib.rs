@@ -1,6 +1,6 @@
 //! The coordinator: manages the problem queue, assigns jobs to workers, and writes run directories and reports.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod cli;
 pub mod client;

@@ -3,7 +3,7 @@
 //! The types do not depend on disks, networks or clocks. The wire format ([`wire`]) is used only at process boundaries.
 //! A failed conversion reports which field was invalid.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod amounts;
 pub mod api_format;

@@ -82,12 +82,13 @@ fn programs() -> &'static Path {
             .status()
             .expect("cargo, which runs this test, can be started");
         assert!(status.success(), "the programs do not build");
-        // The test executable is at `target/PROFILE/deps/TEST-HASH`.
+
+        // The test executable is somewhere below `target/PROFILE`.
         let test = std::env::current_exe().expect("the test executable's path is known");
         let profile = test
             .ancestors()
-            .nth(2)
-            .expect("the test executable is in target/PROFILE/deps");
+            .find(|dir| dir.join("coordinator").is_file())
+            .expect("the programs are in a directory above the test executable");
         profile.to_owned()
     })
 }

@@ -56,6 +56,7 @@ pub fn wire(fleet: &Fleet) -> Box<dyn Wire> {
     let mut roots = RootCertStore::empty();
     let ca = CertificateDer::from_pem_file(ca).expect("the coordinator's CA certificate");
     roots.add(ca).expect("a certificate");
+    #[expect(deprecated, reason = "the programs use this provider too")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -5,7 +5,7 @@
 //!
 //! Without the `judge` feature, a worker only generates programs.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod cli;
 pub mod commands;

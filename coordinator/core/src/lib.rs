@@ -4,7 +4,7 @@
 //! the writes to store, and with the commands to execute once those writes are durable. This lets tests simulate any
 //! sequence of crashes, late messages and duplicates.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 /// Unit tests include helpers from the integration tests, which refer to the crate by this name.
 #[cfg(test)]

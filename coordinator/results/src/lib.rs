@@ -7,7 +7,7 @@
 //! Each layer imports only from those after it: [`writer`], [`output`], [`analysis`], [`caveats`], [`sentences`],
 //! [`files`], [`model`], [`statistics`].
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod analysis;
 pub mod caveats;

@@ -67,7 +67,7 @@ impl CoreClock {
 
 /// Returns the current wall-clock time, with the local UTC offset.
 pub fn stamp() -> WallTimestamp {
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     WallTimestamp {
         unix_us: now.timestamp().as_microsecond().max(0),
         offset_s: now.offset().seconds(),

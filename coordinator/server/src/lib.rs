@@ -8,7 +8,7 @@
 //! Every log event and span uses its file's `LOG_TARGET`, which starts with `roundhouse_coordinator::server`. Operators
 //! filter by these targets, so the targets are independent of the module paths.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod auth;
 pub mod comparisons;

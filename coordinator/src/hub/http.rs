@@ -237,7 +237,7 @@ impl HubClient {
         }
 
         // This fails harmlessly if another crypto provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = roundhouse_runtime::crypto::tls_provider().install_default();
         let http = reqwest::Client::builder()
             .user_agent(concat!("roundhouse/", env!("CARGO_PKG_VERSION")))
             .redirect(redirect::Policy::none())

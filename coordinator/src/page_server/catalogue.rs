@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use roundhouse_proto::RunId;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::output::pages::runs::ListedRun;
@@ -185,7 +185,7 @@ fn started_of(run: &LiveRun) -> String {
 
 fn last_change(dir: &Path) -> Option<String> {
     let changed = dir.metadata().ok()?.modified().ok()?;
-    Some(Zoned::try_from(changed).ok()?.datetime().to_string())
+    Some(ZonedDateTime::try_from(changed).ok()?.datetime().to_string())
 }
 
 impl Origin {

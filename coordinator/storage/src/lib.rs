@@ -4,7 +4,7 @@
 //! write is durable once the call that stores it returns. The crate never interprets a record or makes decisions.
 //!
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod backup;
 pub mod blobs;

@@ -3,7 +3,7 @@
 //! A build script would recompile its whole package, and all that depend on it, after every commit. With this macro,
 //! only the `main.rs` that uses it is compiled again.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 use std::path::Path;
 use std::process::Command;

@@ -10,7 +10,7 @@
 //!
 //! Inputs and expected outputs are kept byte for byte, without adding or removing a final newline.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod benchmark;
 pub mod bundled;

@@ -586,7 +586,7 @@ fn date_of(field: &str, value: &RowValue) -> Result<Date, RowError> {
         other => other
             .as_integer()
             .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok())
-            .map(|moment| moment.to_zoned(jiff::tz::TimeZone::UTC).date()),
+            .map(|moment| moment.to_zoned_datetime(jiff::tz::TimeZone::UTC).date()),
     };
     date.ok_or_else(|| mistyped(field, "a date such as 2024-05-13", value))
 }

@@ -391,7 +391,7 @@ fn tls_config(
     file: Option<&LoadedAccessFile<'_>>,
 ) -> Result<ClientConfig, AccessError> {
     let roots = trusted_roots(options, file)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::crypto::tls_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider has what the usual versions need")

@@ -4,12 +4,13 @@
 //! Flags, variables and access files enter. Connections, log lines and metrics leave. This crate never decides anything
 //! about a run or a job.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod access;
 pub mod address;
 pub mod backoff;
 pub mod certificate;
+pub mod crypto;
 pub mod endpoint;
 pub mod home;
 pub mod http_server;

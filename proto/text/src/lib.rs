@@ -3,7 +3,7 @@
 //! This crate formats names, messages, numbers and limits as text that is safe to print on one line of a
 //! terminal or report. It never reads files or clocks, and never modifies the underlying data.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod csv;
 pub mod escapes;

@@ -4,7 +4,7 @@
 //! and [`joined`] fit it to its tests, and [`assembly`] combines these steps. All of them are pure functions of text:
 //! this crate never calls a model, reads a file or runs a program.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod assembly;
 pub mod assertion;

@@ -13,7 +13,7 @@
 //! Every log event uses its file's `LOG_TARGET`, which starts with `roundhouse_worker::evaluate`. Operators filter by
 //! these targets, so the targets are independent of the module paths.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod language;
 

@@ -40,7 +40,7 @@
 //!
 //! All `unsafe` code is in `sys`.
 
-#![cfg_attr(not(test), warn(clippy::from_iter_instead_of_collect, clippy::match_bool))]
+#![cfg_attr(not(test), warn(clippy::match_bool))]
 
 mod channel;
 mod containment;

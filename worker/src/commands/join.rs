@@ -346,7 +346,8 @@ async fn join(
         result = link_ended => result.unwrap_or(Err(LinkError::Thread)),
         Some(error) = OptionFuture::from(served.as_deref().map(ServedModel::failure)) => {
             tasks.shutdown().await;
-            flush_outbox(&outbox, &data_dir, console).await;
+            // The server's failure decides the exit code.
+            let _ = flush_outbox(&outbox, &data_dir, console).await;
             return Err(error.into());
         }
     };

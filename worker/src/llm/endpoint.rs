@@ -438,7 +438,7 @@ mod tests {
     #[test]
     fn key_header_depends_on_the_url() {
         // This fails harmlessly if a TLS crypto provider is already installed.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = roundhouse_runtime::crypto::tls_provider().install_default();
         let headers = |url: &str| {
             let endpoint = Endpoint {
                 name: "a".parse().unwrap(),

@@ -210,7 +210,7 @@ pub async fn check_reasoning(
 fn http_client(endpoints: &[Endpoint]) -> Result<Client, reqwest::Error> {
     let needs_roots = endpoints.iter().any(|endpoint| endpoint.url.is_encrypted());
     // This fails only if a TLS crypto provider is already installed, and any provider will do.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = roundhouse_runtime::crypto::tls_provider().install_default();
 
     let builder = || {
         let mut builder = Client::builder();

@@ -184,7 +184,7 @@ fn is_valid(text: &str, ca: &str, names: &[String], time: SystemTime) -> bool {
 /// Performs the checks of [`is_valid`], and returns `None` at the first one that fails.
 fn verify(text: &str, ca: &str, names: &[String], time: SystemTime) -> Option<()> {
     let (chain, key) = identity(text.as_bytes(), text.as_bytes()).ok()?;
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = roundhouse_runtime::crypto::tls_provider();
     rustls::sign::CertifiedKey::from_der(chain.clone(), key, &provider).ok()?;
 
     let roots = roots(ca.as_bytes()).ok()?;
@@ -248,7 +248,7 @@ impl TlsFiles {
         let (chain, key) = identity(certificate.as_bytes(), key.as_bytes())
             .map_err(|why| damaged(&self.certificate, why))?;
 
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(roundhouse_runtime::crypto::tls_provider());
         let builder = rustls::ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .expect("the provider supports the default versions");

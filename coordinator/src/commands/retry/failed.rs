@@ -264,8 +264,9 @@ mod tests {
             open_count: 1,
         };
         assert_eq!(failed(&client, &run).await.unwrap(), expected);
-        retry(&client, &args, &run).await.unwrap();
-        retry(&client, &args, &run).await.unwrap();
+        for _ in 0..2 {
+            assert_eq!(retry(&client, &args, &run).await.unwrap(), ExitCode::SUCCESS);
+        }
         let submitted = fake.known().submitted.clone();
         let [submitted] = &submitted[..] else {
             panic!("expected one submission: {submitted:?}");

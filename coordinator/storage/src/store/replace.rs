@@ -163,7 +163,7 @@ pub(super) fn bytes_of(dir: &Path) -> io::Result<u64> {
 
 /// Returns an unused name for a damaged database, such as `db.damaged-20260209_153045`.
 pub(super) fn damaged_name(data_dir: &Path) -> String {
-    let timestamp = jiff::Zoned::now().strftime("%Y%m%d_%H%M%S").to_string();
+    let timestamp = jiff::ZonedDateTime::now().strftime("%Y%m%d_%H%M%S").to_string();
 
     let mut name = format!("{DB}.damaged-{timestamp}");
     let mut number = 1;

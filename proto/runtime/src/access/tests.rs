@@ -35,7 +35,7 @@ async fn server(issuer: &Issuer<'static, KeyPair>, name: &str, from: i32, until:
     params.not_after = moment(until).into();
     let key = KeyPair::generate().unwrap();
     let certificate = params.signed_by(&key, issuer).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(crate::crypto::tls_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

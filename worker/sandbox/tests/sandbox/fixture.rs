@@ -11,12 +11,12 @@ use roundhouse_tests::host;
 use roundhouse_tests::skip::Need;
 
 /// The path of the test program `sandbox-probe` on the host. It is the `entry` executable of every sandbox, and can
-/// also act as a standalone worker.
-/// Returns the path of the probe. It is relative to this program, so that both can be copied for another user.
+/// also act as a standalone worker. It is looked for above this program, so that both can be copied for another user.
 pub(crate) fn probe_path() -> &'static str {
     static PATH: std::sync::LazyLock<std::path::PathBuf> = std::sync::LazyLock::new(|| {
         let tests = std::env::current_exe().unwrap();
-        tests.parent().unwrap().with_file_name("sandbox-probe")
+        let mut candidates = tests.ancestors().map(|dir| dir.join("sandbox-probe"));
+        candidates.find(|path| path.is_file()).unwrap()
     });
     PATH.to_str().unwrap()
 }

@@ -206,7 +206,7 @@ fn tls(authorities: Option<&str>) -> Result<MakeRustlsConnect, StoreError> {
         }
     }
 
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(roundhouse_runtime::crypto::tls_provider());
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider supports the default versions")

@@ -156,7 +156,7 @@ async fn encrypted(server: SocketAddr) -> (SocketAddr, String) {
 
 /// Starts a TLS server in front of `server`, and returns its address.
 async fn serve_tls(server: SocketAddr, certificate: &rcgen::Certificate, key: &rcgen::KeyPair) -> SocketAddr {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(roundhouse_runtime::crypto::tls_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

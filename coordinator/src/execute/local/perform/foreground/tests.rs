@@ -77,7 +77,7 @@ fn paused_run_is_reported_as_unfinished() {
         Some("baseline_results.json"),
         &run.status,
     );
-    foreground.explain_pause(&run, 0);
+    assert_ne!(foreground.explain_pause(&run, 0), ExitCode::SUCCESS);
     drop(foreground);
     let out = String::from_utf8(out).unwrap();
     let has = |text: &str| out.contains(text);
