@@ -104,7 +104,7 @@ fn take_sample(line: &str, current: &str, figures: &mut BTreeMap<String, Scraped
     } else {
         assert_eq!(suffix, "", "{line}");
     }
-    let labels = labels.strip_suffix('}').unwrap_or(labels);
+    let labels = labels.trim_suffix('}');
     let names = labels
         .split("\",")
         .filter_map(|label| label.split_once("=\"").map(|(name, _)| name));

@@ -59,7 +59,7 @@ impl SmallDisk {
     /// Returns the path through which this process can access a file on the disk.
     pub fn host_path(&self, name: &str) -> PathBuf {
         let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
-        let dir = self.dir.strip_prefix("/").unwrap_or(&self.dir);
+        let dir = self.dir.trim_prefix("/");
         root.join(dir).join(name)
     }
 

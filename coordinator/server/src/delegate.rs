@@ -2,8 +2,6 @@
 //!
 //! The connection is a pipe in memory, so no other process can use it.
 
-use std::convert::Infallible;
-
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use roundhouse_core::Owner;
@@ -36,7 +34,7 @@ impl DelegateConnector {
             let (client, server) = tokio::io::duplex(PIPE_BYTES);
             let http = http2::Builder::new(TokioExecutor::new());
             tokio::spawn(http.serve_connection(TokioIo::new(server), service.clone()));
-            std::future::ready(Ok::<_, Infallible>(TokioIo::new(client)))
+            std::future::ready(Ok::<_, !>(TokioIo::new(client)))
         });
 
         // This host name is a placeholder and is never resolved.

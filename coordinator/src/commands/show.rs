@@ -331,7 +331,7 @@ impl ProblemDetails {
 
             let (report, log) = split_log(file);
             if !report.is_empty() {
-                let report = report.strip_prefix(report_text::PREFIX).unwrap_or(report);
+                let report = report.trim_prefix(report_text::PREFIX);
                 let title = format!("round {round}: test report");
                 page += &section(&title, &first_lines(report, REPORT_LINES_MAX));
             }

@@ -61,7 +61,7 @@ pub struct DollarAmount(pub u64);
 /// # Errors
 /// Fails if the text is not a valid dollar amount.
 pub fn dollars(text: &str) -> Result<DollarAmount, String> {
-    let number = text.strip_prefix('$').unwrap_or(text).parse().ok();
+    let number = text.trim_prefix('$').parse().ok();
     number
         .and_then(micros)
         .map(DollarAmount)

@@ -2,7 +2,6 @@
 //! has read until the files change.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::convert::Infallible;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -94,7 +93,7 @@ impl<K: PartialEq, T: Clone> BoundedCache<K, T> {
 
     /// Like [`Self::value`], for a `make` that cannot fail.
     fn infallible_value(&self, key: K, make: impl FnOnce() -> T) -> T {
-        let Ok(value) = self.value(key, || Ok::<_, Infallible>(make()));
+        let Ok(value) = self.value(key, || Ok::<_, !>(make()));
         value
     }
 

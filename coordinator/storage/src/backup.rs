@@ -110,7 +110,7 @@ fn save_embedded(
             // The run has just been deleted.
             continue;
         };
-        let name = path.strip_prefix(data_dir).unwrap_or(&path);
+        let name = path.trim_prefix(data_dir);
         add(&mut tar, &path, name, Some(bytes))?;
     }
 

@@ -143,7 +143,7 @@ impl BasePrompt {
     /// completion is the text that follows, up to the suffix.
     pub fn completion_for<'p>(&self, program: &'p str) -> &'p str {
         let suffix = self.suffix.as_deref().unwrap_or_default();
-        let program = program.strip_suffix(suffix).unwrap_or(program);
+        let program = program.trim_suffix(suffix);
 
         for beginning in [&self.prompt, &self.prefix] {
             if !beginning.is_empty()

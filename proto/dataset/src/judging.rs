@@ -231,7 +231,7 @@ impl ProblemRule {
             && lacks_testlib(&program.source)
         {
             let (_, with_testlib) = read_checker(&program.source)?;
-            program.source = String::from_utf8_lossy(&with_testlib).into_owned();
+            program.source = String::from_utf8_lossy_owned(with_testlib);
         }
 
         let (comparator, text) = rules.to_comparator();

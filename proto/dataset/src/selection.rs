@@ -335,7 +335,7 @@ fn positions_of(problems: &[ProblemHead], pieces: &[String]) -> Result<HashSet<u
     let known: HashSet<u32> = problems.iter().map(|problem| problem.position).collect();
     let find = |id: &str| {
         let id = id.trim();
-        let number = id.strip_prefix("problem_").unwrap_or(id);
+        let number = id.trim_prefix("problem_");
         by_id
             .get(id)
             .copied()

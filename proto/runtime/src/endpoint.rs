@@ -240,7 +240,7 @@ impl BaseUrl {
     pub fn join(&self, path: &str) -> Url {
         let base = self.0.path().trim_end_matches('/');
         let path = if base.ends_with(VERSION_PATH) {
-            path.strip_prefix(VERSION_PATH).unwrap_or(path)
+            path.trim_prefix(VERSION_PATH)
         } else {
             path
         };

@@ -1,6 +1,5 @@
 //! Accepts HTTP/1 connections, and limits how many are open and how long they may be idle.
 
-use std::convert::Infallible;
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
@@ -73,7 +72,7 @@ impl HttpServer {
     ///
     /// # Cancel safety
     /// Dropping the future only stops accepting. The open connections are still served.
-    pub async fn serve<S, F>(&mut self, state: S, answer: fn(S, Request<Incoming>) -> F) -> Infallible
+    pub async fn serve<S, F>(&mut self, state: S, answer: fn(S, Request<Incoming>) -> F) -> !
     where
         S: Clone + Send + 'static,
         F: Future<Output = io::Result<HttpReply>> + Send + 'static,

@@ -7,7 +7,6 @@ mod figures;
 mod health_check;
 mod process;
 
-use std::convert::Infallible;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -162,7 +161,7 @@ impl MetricsServer {
     }
 
     /// Accepts connections until the future is dropped.
-    pub async fn serve(&mut self, monitoring: Arc<impl MonitoredProcess>) -> Infallible {
+    pub async fn serve(&mut self, monitoring: Arc<impl MonitoredProcess>) -> ! {
         self.server.serve(monitoring, respond).await
     }
 }

@@ -95,7 +95,7 @@ fn untruncated(text: &str) -> Clip {
 fn field(value: &Clip) -> String {
     if value.left_out == 0 {
         let text = format!("{}{}", value.head, value.tail);
-        let text = text.strip_suffix('\n').unwrap_or(&text);
+        let text = text.trim_suffix('\n');
         let chars = text.chars().count();
         return match chars {
             0 => "(empty)".to_owned(),
@@ -104,7 +104,7 @@ fn field(value: &Clip) -> String {
         };
     }
 
-    let tail = value.tail.strip_suffix('\n').unwrap_or(&value.tail);
+    let tail = value.tail.trim_suffix('\n');
     let excess = |text: &str, kept: usize| text.chars().count().saturating_sub(kept) as u64;
     let left_out = value
         .left_out

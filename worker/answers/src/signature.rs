@@ -159,7 +159,7 @@ fn program_in<'s>(statement: &'s str, entry_point: &str) -> &'s str {
 
 /// The name of the function or class that a top-level line defines.
 pub(crate) fn defined(line: &str) -> Option<&str> {
-    let line = line.strip_prefix("async ").unwrap_or(line);
+    let line = line.trim_prefix("async ");
     let rest = line.strip_prefix("def ").or(line.strip_prefix("class "))?;
     let name = rest.trim_start().split(['(', ':', ' ']).next()?;
     python::is_name(name).then_some(name)

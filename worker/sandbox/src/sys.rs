@@ -9,7 +9,6 @@ mod landlock;
 mod loopback;
 mod notifications;
 
-use std::convert::Infallible;
 use std::ffi::{CStr, CString};
 use std::io;
 use std::mem::MaybeUninit;
@@ -586,7 +585,7 @@ extern "C" fn child(execution: *mut libc::c_void) -> c_int {
 }
 
 /// Sets up this process and executes the program. Returns only if a step fails.
-fn become_program(execution: &ExecParameters<'_>) -> Result<Infallible, (StartStep, c_int)> {
+fn become_program(execution: &ExecParameters<'_>) -> Result<!, (StartStep, c_int)> {
     join_groups(execution.groups).map_err(failed_at(StartStep::Group))?;
     start_session().map_err(failed_at(StartStep::Session))?;
     if let Some(service) = &execution.service {

@@ -174,8 +174,8 @@ pub(super) fn joined_output(stdout: &str, stderr: &str) -> String {
 /// Formats a place as ` at FILE:LINE`, with a path from the working directory if the file is below that.
 fn at_place((file, line): (&Path, &str)) -> String {
     let working_dir = std::env::current_dir().unwrap_or_default();
-    let file = file.strip_prefix(working_dir).unwrap_or(file);
-    let file = file.strip_prefix(".").unwrap_or(file);
+    let file = file.trim_prefix(working_dir);
+    let file = file.trim_prefix(".");
 
     format!(" at {}:{line}", file.display())
 }

@@ -33,7 +33,7 @@ impl MethodLog {
 
         let (older, newer) = self.tail.as_slices();
         let bytes = [&self.head, gap.as_bytes(), older, newer].concat();
-        String::from_utf8_lossy(&bytes).into_owned()
+        String::from_utf8_lossy_owned(bytes)
     }
 }
 

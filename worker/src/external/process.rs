@@ -195,7 +195,7 @@ impl<'a> MethodProcess<'a> {
         if answer.len() > TEXT_MAX_BYTES {
             return Err(ProcessError::ReturnedTooMuch);
         }
-        Ok(String::from_utf8_lossy(&answer).into_owned())
+        Ok(String::from_utf8_lossy_owned(answer))
     }
 
     /// Kills a method that has not ended, and reads the rest of its log. A function first prints where it is.

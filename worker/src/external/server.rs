@@ -1,6 +1,5 @@
 //! The HTTP endpoint of one external method. Checks the token, and passes each request to the session.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -40,7 +39,7 @@ pub(super) struct MethodServer {
     pub(super) token: String,
     pub(super) requests: mpsc::Receiver<MethodRequest>,
     pub(super) counts: watch::Receiver<RequestCounts>,
-    _task: JoinSet<Infallible>,
+    _task: JoinSet<!>,
 }
 
 /// How the endpoint has answered a method's requests.

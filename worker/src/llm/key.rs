@@ -77,7 +77,7 @@ impl ApiKey {
     /// Fails if the key is empty or contains characters that are not allowed in a key.
     pub fn parse(text: &str) -> Result<Self, KeyFormat> {
         let text = text.trim_start_matches('\u{feff}').trim();
-        let text = text.strip_prefix("export ").unwrap_or(text).trim_start();
+        let text = text.trim_prefix("export ").trim_start();
         let text = match text.split_once('=') {
             Some((name, value)) if is_variable(name) && !value.trim().is_empty() => value.trim(),
             Some(_) | None => text,

@@ -154,7 +154,7 @@ impl ScannedProgram<'_> {
     fn iterates_stdin(&self) -> bool {
         self.shown.match_indices("stdin").any(|(at, name)| {
             let before = &self.shown[..at];
-            let before = before.strip_suffix("sys.").unwrap_or(before).trim_end();
+            let before = before.trim_suffix("sys.").trim_end();
             let after = self.shown[at + name.len()..].trim_start_matches(' ');
             let line = before.rsplit('\n').next().unwrap_or("").trim_start();
 

@@ -446,7 +446,7 @@ fn unanswered(reason: StopReason) -> Option<StopReason> {
 
 /// Strips the replay prefix from a model name.
 fn own_name(model: &str) -> String {
-    model.strip_prefix(RECORDED_PREFIX).unwrap_or(model).to_owned()
+    model.trim_prefix(RECORDED_PREFIX).to_owned()
 }
 
 fn own_names(models: &BTreeMap<Speaker, String>) -> BTreeMap<Speaker, String> {

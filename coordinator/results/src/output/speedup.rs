@@ -35,7 +35,7 @@ pub fn speedup_line(texts: &Texts, label: &str, seconds: f64, baseline_seconds: 
 /// Formats `number` with one decimal place, dropping a trailing `.0`.
 fn one_decimal(number: f64) -> String {
     let text = format!("{number:.1}");
-    text.strip_suffix(".0").unwrap_or(&text).to_owned()
+    text.trim_suffix(".0").to_owned()
 }
 
 #[cfg(test)]

@@ -118,7 +118,7 @@ impl CredentialSource {
             store.replace_file(name, None, local.as_bytes())?;
             stored = store.file(name)?;
         }
-        Ok(stored.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        Ok(stored.map(String::from_utf8_lossy_owned))
     }
 }
 

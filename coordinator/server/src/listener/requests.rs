@@ -1,6 +1,5 @@
 //! Checks the protocol and the credential of each request, and passes it to its service, with a timeout.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::response::IntoResponse;
@@ -55,7 +54,7 @@ impl RequestHandler {
         self,
         connection: ConnectionGuard,
         mut request: Request<Incoming>,
-    ) -> Result<Response<Body>, Infallible> {
+    ) -> Result<Response<Body>, !> {
         // This comes before the credential, whose rights are unknown for the methods of another release.
         if self.peers == PeerKind::Programs && request.uri().path() != LINK {
             let release = protocol::release_in(request.headers());

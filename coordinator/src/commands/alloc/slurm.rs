@@ -136,7 +136,7 @@ async fn run(program: &'static str, flags: &[String], input: &str) -> anyhow::Re
     };
     let output = output.with_context(cannot_run)?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(String::from_utf8_lossy_owned(output.stdout));
     }
 
     let mut message = error_summary(program, &String::from_utf8_lossy(&output.stderr));
@@ -149,8 +149,8 @@ async fn run(program: &'static str, flags: &[String], input: &str) -> anyhow::Re
 /// Joins a command's error messages into one line, stripping the command's name.
 fn error_summary(program: &str, stderr: &str) -> String {
     let lines = stderr.lines().map(|line| {
-        let line = line.strip_prefix(&format!("{program}: ")).unwrap_or(line);
-        line.strip_prefix("error: ").unwrap_or(line).trim()
+        let line = line.trim_prefix(&format!("{program}: "));
+        line.trim_prefix("error: ").trim()
     });
     let lines: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
     one_line(&lines.join("; "), MESSAGE_CHARS_MAX)

@@ -214,7 +214,7 @@ impl CoordinatorMonitor {
         let Some(dir) = self.registry.dir_of(run) else {
             return run.to_string();
         };
-        let name = dir.strip_prefix(&self.output_dir).unwrap_or(&dir);
+        let name = dir.trim_prefix(&self.output_dir);
         one_line(&name.display().to_string(), NAME_CHARS_MAX)
     }
 

@@ -6,7 +6,6 @@
 pub(super) mod allocation;
 pub(super) mod server_news;
 
-use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -158,7 +157,7 @@ impl<'a> CoreLimiter<'a> {
         result
     }
 
-    async fn keep_current(&mut self) -> Infallible {
+    async fn keep_current(&mut self) -> ! {
         let mut changes = self.share.machine.allocation.subscribe();
         loop {
             let load = self.update().await.unwrap_or_default();

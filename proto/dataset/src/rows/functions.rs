@@ -142,7 +142,7 @@ pub(super) fn exit_statuses(statement: &str) -> impl Iterator<Item = &str> {
 
     calls.filter_map(|(at, call)| {
         let before = &statement[..at];
-        let before = before.strip_suffix("sys.").unwrap_or(before);
+        let before = before.trim_suffix("sys.");
         let is_other_function = before.ends_with(|last| is_word(last) || last == '.');
         if is_other_function {
             return None;

@@ -236,7 +236,7 @@ fn json_number(word: &str) -> Option<String> {
         return (canonical == digits.trim_start_matches('+')).then_some(canonical);
     }
 
-    let magnitude = digits.strip_prefix('-').unwrap_or(&digits);
+    let magnitude = digits.trim_prefix('-');
     let is_big_integer = digits.len() > 2 && magnitude.bytes().all(|byte| byte.is_ascii_digit());
     if is_big_integer {
         return Some(digits);

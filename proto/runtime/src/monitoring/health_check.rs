@@ -48,5 +48,5 @@ async fn request_health(address: &str) -> std::io::Result<String> {
 
     let mut answer = Vec::new();
     stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    Ok(String::from_utf8_lossy_owned(answer))
 }

@@ -396,7 +396,7 @@ fn components(path: &Path) -> Vec<std::ffi::OsString> {
 }
 
 fn inside(path: &Path) -> &Path {
-    path.strip_prefix("/").unwrap_or(path)
+    path.trim_prefix("/")
 }
 
 /// Returns where a path of the new tree is until that tree becomes the root.

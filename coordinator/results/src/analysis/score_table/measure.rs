@@ -1,6 +1,5 @@
 //! What the cells of the table show: Pass@1, pass@k, a named score or the cost.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::str::FromStr;
 
@@ -42,9 +41,9 @@ impl Diagnose for MissingMeasure {
 }
 
 impl FromStr for CellMeasure {
-    type Err = Infallible;
+    type Err = !;
 
-    fn from_str(text: &str) -> Result<Self, Infallible> {
+    fn from_str(text: &str) -> Result<Self, !> {
         let lower = text.to_lowercase();
         Ok(match lower.strip_prefix("pass@").and_then(|k| k.parse().ok()) {
             Some(1) => Self::PassAt1,

@@ -344,7 +344,7 @@ fn object(line: &[u8]) -> Result<Map<String, Value>, LineError> {
         return Err(LineError::TooLong);
     }
 
-    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    let line = line.trim_prefix("\u{feff}".as_bytes());
     serde_json::from_slice(line).map_err(|error| LineError::NoObject {
         why: error.to_string(),
     })

@@ -75,7 +75,7 @@ pub(super) fn details(title: &str, judged: &LoadedEvaluation, failed: Option<&Ca
         TaskType::Joined { .. } => {
             let code = code_of(&test);
             let setup = &test[..test.len() - code.len()];
-            let setup = setup.strip_suffix(PROGRAM_LINE).unwrap_or(setup);
+            let setup = setup.trim_suffix(PROGRAM_LINE);
             let separator = judged.work.language.joined().map_or("", |rules| &rules.separator);
             let file = format!("{setup}{program}\n{separator}{code}");
             section(

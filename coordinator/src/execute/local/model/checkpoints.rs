@@ -84,7 +84,7 @@ fn finished(directory: &Path, pattern: &str) -> anyhow::Result<Vec<String>> {
         let model_path = if pattern.starts_with('/') {
             &path
         } else {
-            path.strip_prefix(&directory).unwrap_or(&path)
+            path.trim_prefix(&directory)
         };
         let model = model_path.to_string_lossy().into_owned();
 

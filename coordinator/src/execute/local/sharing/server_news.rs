@@ -1,6 +1,5 @@
 //! Tells overlapping runs which model servers send tokens to the others, so that their paused answers keep waiting.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use roundhouse_core::Event;
@@ -29,7 +28,7 @@ impl ServerNews {
     }
 
     /// Reports the active servers of one run, and gives its core the reports of the others.
-    pub(super) async fn exchange(&self, run: usize, core: DriverHandle) -> Infallible {
+    pub(super) async fn exchange(&self, run: usize, core: DriverHandle) -> ! {
         let mut reports = self.0.subscribe();
         let mut ticks = tokio::time::interval(REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -37,7 +37,7 @@ pub(crate) fn read(output_dir: &Path) -> FileHistory {
         match read_run(&dir) {
             Ok(used) => history.runs.extend(used.map(Arc::new)),
             Err(_) => {
-                let name = dir.strip_prefix(output_dir).unwrap_or(&dir);
+                let name = dir.trim_prefix(output_dir);
                 history.unreadable.insert(name.display().to_string());
             }
         }

@@ -26,7 +26,7 @@ pub(super) struct TableStart {
 impl TableStart {
     /// Chooses the row with the most names of `columns`, or else the first that has several cells.
     pub(super) fn find(text: &[u8], columns: &SheetColumns) -> Self {
-        let mut rest = text.strip_prefix(UTF8_MARK).unwrap_or(text);
+        let mut rest = text.trim_prefix(UTF8_MARK);
         let mut delimiters = &DELIMITERS[..];
 
         // Excel reads and writes a first line such as `sep=;`.

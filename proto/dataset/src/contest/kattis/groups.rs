@@ -238,7 +238,7 @@ impl TestReader<'_> {
         }
         // A grader gets the results in the order of problemtools, which compares whole file names.
         if !self.has_grader {
-            names.sort_by_key(|name| name.strip_suffix(".in").unwrap_or(name));
+            names.sort_by_key(|name| name.trim_suffix(".in"));
         }
 
         for name in names {

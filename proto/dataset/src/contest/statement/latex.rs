@@ -97,8 +97,8 @@ impl Document<'_> {
         if !self.text.is_empty() && !self.text.ends_with('\n') {
             return line_end;
         }
-        let line_end = line_end.strip_prefix('\r').unwrap_or(line_end);
-        line_end.strip_prefix('\n').unwrap_or(line_end)
+        let line_end = line_end.trim_prefix('\r');
+        line_end.trim_prefix('\n')
     }
 
     fn add_command<'s>(&mut self, rest: &'s str) -> &'s str {
@@ -123,7 +123,7 @@ impl Document<'_> {
 
         let after_literal = match name {
             "begin" if VERBATIM.contains(&environment) => Some(after_environment(arguments, environment)),
-            "verb" => after_delimited(arguments.strip_prefix('*').unwrap_or(arguments)),
+            "verb" => after_delimited(arguments.trim_prefix('*')),
             "url" | "href" | "lstinline" => after_delimited(without_options(arguments)),
             "mintinline" => braced(arguments).and_then(|(_, code)| after_delimited(code)),
             _ => None,

@@ -151,7 +151,7 @@ impl Toolchain {
         let test = String::from_utf8_lossy(test);
         let code = code_of(&test);
         let setup = &test[..test.len() - code.len()];
-        let setup = setup.strip_suffix(PROGRAM_LINE).unwrap_or(setup).as_bytes();
+        let setup = setup.trim_suffix(PROGRAM_LINE).as_bytes();
         let solution = [program, b"\n"].concat();
         let text = [setup, &solution, rules.separator.as_bytes(), code.as_bytes()].concat();
 

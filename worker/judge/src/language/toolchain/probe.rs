@@ -97,7 +97,7 @@ pub(super) fn output(shell: &mut Command, timeout: Duration) -> Result<String, S
         ));
     }
 
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    Ok(String::from_utf8_lossy_owned(output.stdout))
 }
 
 /// Finds a command on this host's search path.

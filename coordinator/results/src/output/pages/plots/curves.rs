@@ -432,7 +432,7 @@ fn short_names(all: &[ScoreSeries]) -> Vec<String> {
             .name
             .split(", ")
             .filter(|part| all.len() == 1 || !is_common(part))
-            .map(|part| part.strip_prefix(directory).unwrap_or(part))
+            .map(|part| part.trim_prefix(directory))
             .collect();
         names.push(parts.join(", "));
     }

@@ -103,7 +103,7 @@ fn tokens(bytes: &[u8], separators: &str) -> Vec<String> {
 
 /// Parses an integer into its sign and its digits.
 fn integer(token: &str) -> Option<(Ordering, &str)> {
-    let digits = token.strip_prefix(['+', '-']).unwrap_or(token);
+    let digits = token.trim_prefix(['+', '-']);
     if digits.is_empty() || digits.contains(|letter: char| !letter.is_ascii_digit()) {
         return None;
     }
@@ -118,7 +118,7 @@ fn integer(token: &str) -> Option<(Ordering, &str)> {
 /// Parses a number into its sign, its digits without redundant zeros, and the last digit's power of ten.
 fn decimal(token: &str) -> Option<(bool, String, i128)> {
     let token = token.replace('_', "").to_ascii_lowercase();
-    let number = token.strip_prefix(['+', '-']).unwrap_or(&token);
+    let number = token.trim_prefix(['+', '-']);
     let is_negative = token.starts_with('-');
     if ["inf", "infinity"].contains(&number) {
         return Some((is_negative, "infinity".to_owned(), 0));
@@ -126,7 +126,7 @@ fn decimal(token: &str) -> Option<(bool, String, i128)> {
     let (mantissa, exponent) = number.split_once('e').unwrap_or((number, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
     let mut digits = format!("{whole}{fraction}");
-    let digits_of_exponent = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
+    let digits_of_exponent = exponent.trim_prefix(['+', '-']);
     let is_number = |text: &str| !text.is_empty() && text.chars().all(|letter| letter.is_ascii_digit());
     if !is_number(&digits) || !is_number(digits_of_exponent) {
         return None;
