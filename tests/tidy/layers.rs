@@ -273,7 +273,17 @@ fn read(root: &Path, module: &[String]) -> References {
 
 #[test]
 fn crates_depend_only_on_those_below() {
-    // The workspace's manifest gives each crate's directory, and the crates' manifests refer to it by name.
+    let manifest = std::fs::read_to_string(workspace().join("Cargo.toml")).unwrap();
+    let members = manifest.lines().find(|line| line.starts_with("members")).unwrap();
+    let directories = members.split('"').skip(1).step_by(2);
+    let in_programs = directories.filter(|directory| !["tests", "proto/generator"].contains(directory));
+    assert_eq!(
+        in_programs.collect::<BTreeSet<_>>(),
+        BTreeSet::from(CRATES),
+        "every crate needs a place in CRATES"
+    );
+
+    // A crate's manifest refers to the others by the last part of their directories.
     let roundhouse_lines = |directory: &str| {
         let manifest = std::fs::read_to_string(workspace().join(directory).join("Cargo.toml")).unwrap();
         let lines = manifest
@@ -281,13 +291,6 @@ fn crates_depend_only_on_those_below() {
             .filter_map(|line| line.strip_prefix("roundhouse-"));
         Vec::from_iter(lines.filter(|line| !line.starts_with("tests")).map(str::to_owned))
     };
-    let declared = roundhouse_lines(".");
-    let directories = declared.iter().map(|line| line.split('"').nth(1).unwrap());
-    assert_eq!(
-        BTreeSet::from_iter(directories),
-        BTreeSet::from(CRATES),
-        "every crate needs a place in CRATES"
-    );
     let mut faults = Vec::new();
     for (own, upper) in CRATES.into_iter().enumerate() {
         for line in roundhouse_lines(upper) {
