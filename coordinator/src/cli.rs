@@ -27,7 +27,7 @@ use crate::console::{exit_code, messages, verbosity};
 use crate::flags::config::{FlagValues, typed_flags};
 use crate::flags::run::{RunArgs, flag_against_resume};
 use crate::flags::spec::has_benchmark_and_inherited_problems;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::RunRequest;
 use crate::request::machine::Machine;
 use crate::spec::benchmark::has_manifest;

@@ -20,7 +20,6 @@ pub mod run_status;
 pub mod seen;
 pub mod snapshot;
 pub(crate) mod stored_runs;
-pub mod table;
 pub mod transfer;
 pub mod upload;
 

@@ -17,6 +17,7 @@ mod repeats;
 pub mod run_printer;
 pub mod sections;
 pub mod signals;
+pub mod table;
 pub mod terminal;
 pub mod verbosity;
 pub mod warnings;

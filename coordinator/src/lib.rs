@@ -1,27 +1,24 @@
-//! The coordinator: manages the problem queue, assigns jobs to workers, and writes run directories and reports.
+//! The command line, the client and the planner of the program `coordinator`.
+//!
+//! Flags enter, and become runs on this machine or on a cluster. The queue and its decisions are in the crate
+//! `roundhouse_core`, which `roundhouse_server` drives.
 
 #![cfg_attr(not(test), warn(clippy::match_bool))]
 
 pub mod cli;
 pub mod client;
 pub mod commands;
-pub mod comparison;
 pub mod console;
+pub mod data;
 pub mod execute;
 pub mod flags;
-pub mod hub;
-pub mod message_list;
+pub mod messages;
 pub mod plan;
-pub mod problem_cache;
 pub mod request;
+pub mod saved;
 pub mod spec;
 
 #[cfg(feature = "local")]
-mod host_check;
-mod note_language;
+mod host;
 mod observer;
-mod page_server;
 mod run_search;
-#[cfg(feature = "local")]
-mod sandboxes;
-mod saved_runs;

@@ -1,6 +1,6 @@
 //! Resolves a request: lists its problems, and builds each run's specification. It never calls a model.
 //!
-//! It prints no message, but adds each to the caller's [`crate::message_list::MessageList`]. It flushes that list before a
+//! It prints no message, but adds each to the caller's [`crate::messages::list::MessageList`]. It flushes that list before a
 //! long step, such as a download, which shows its own progress.
 
 pub mod amended;

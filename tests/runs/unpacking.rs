@@ -44,7 +44,10 @@ const PACKAGE: &str = "--- contest/double/problem.yaml = name: Double
 /// Runs a command that must succeed, with the log that counts unpacked problems.
 fn run(place: &TestDir, line: &str) -> ProcessOutput {
     let mut command = place.command(&coordinator());
-    command.env("ROUNDHOUSE_LOG", "roundhouse_coordinator::problem_cache=debug");
+    command.env(
+        "ROUNDHOUSE_LOG",
+        "roundhouse_coordinator::data::problem_cache=debug",
+    );
 
     let ran = ProcessOutput::of(command.args(line.split(' ')).output().unwrap());
     assert_eq!(ran.code, Some(0), "{line}: {}", ran.stderr);

@@ -38,22 +38,17 @@ const LAYERS: [(&str, &[&str]); 4] = [
             "commands",
             "flags",
             "execute",
-            "page_server",
-            "comparison",
-            "saved_runs",
+            "saved",
             "observer",
-            "host_check",
-            "sandboxes",
+            "host",
             "plan",
             "spec",
             "request",
-            "problem_cache",
-            "hub",
+            "data",
             "client",
             "run_search",
             "console",
-            "message_list",
-            "note_language",
+            "messages",
         ],
     ),
     (
@@ -90,11 +85,14 @@ const LAYERS: [(&str, &[&str]); 4] = [
     ),
 ];
 
+/// The layers of `coordinator/src` that only group other modules.
+const GROUPING_FOLDERS: [&str; 4] = ["saved", "host", "data", "messages"];
+
 /// The layers of `coordinator/src` that parse the command line.
 const CLAP_LAYERS: [&str; 3] = ["cli", "commands", "flags"];
 
 /// The folders of `coordinator/src` that never print. They add their messages to a `MessageList`.
-const SILENT_FOLDERS: [&str; 3] = ["spec", "plan", "execute/driver"];
+const SILENT_FOLDERS: [&str; 4] = ["spec", "plan", "execute/driver", "messages"];
 /// What those folders may use of `console`: errors, formatting and live progress.
 const SILENT_CONSOLE_ITEMS: [&str; 5] = [
     "exit_code::self",
@@ -363,12 +361,14 @@ fn no_command_imports_another() {
 }
 
 #[test]
-fn parts_of_execute_form_no_circle() {
+fn parts_of_a_folder_form_no_circle() {
     let modules = read_all(&workspace().join("coordinator/src"));
-    for folder in modules
-        .keys()
-        .filter(|module| module.starts_with(&["execute".to_owned()]))
-    {
+    let is_checked = |module: &&Vec<String>| match &module[..] {
+        [layer] if GROUPING_FOLDERS.contains(&layer.as_str()) => true,
+        [layer, ..] => layer == "execute",
+        [] => false,
+    };
+    for folder in modules.keys().filter(is_checked) {
         let mut imports: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for (module, references) in &modules {
             if let Some([part, ..]) = module.strip_prefix(&folder[..]) {

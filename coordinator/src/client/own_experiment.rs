@@ -11,8 +11,8 @@ use super::CoordinatorConnection;
 use super::find::{candidates, pick};
 use super::listing::RunScope;
 use super::seen::SeenRun;
-use super::table::print_json_or;
 use crate::console::exit_code::nothing_to_do;
+use crate::console::table::print_json_or;
 
 /// What a user has named.
 pub(crate) enum Target<'a> {

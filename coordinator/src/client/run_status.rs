@@ -13,9 +13,9 @@ use super::CoordinatorConnection;
 use super::experiments::SeenComparison;
 use super::find::short_chars;
 use super::seen::{SeenDamaged, SeenRun};
-use super::table::table;
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{crash_hint, hint, notice, retry_hint, state_text};
+use crate::console::table::table;
 
 /// The reason with which `submit --new` cancels a run.
 pub const REPLACED: &str = "replaced by --new";

@@ -26,10 +26,10 @@ use self::plan::{
 };
 use self::slurm::{CommandFailed, SlurmClient};
 use crate::client::listing::RunScope;
-use crate::client::table::print;
 use crate::client::{ClientError, CoordinatorConnection};
 use crate::console::messages::{line, note, warning};
 use crate::console::signals::ShutdownSignals;
+use crate::console::table::print;
 
 /// Signals within this interval count as one stop request, because the `timeout` command sends two signals.
 const SAME_SIGNAL: Duration = Duration::from_secs(1);

@@ -13,8 +13,8 @@ use roundhouse_proto::shell::shell_path;
 use roundhouse_server::auth::{CredentialList, SecurityDir, credential_lines, credentials_file};
 use roundhouse_storage::single_run::is_of_one_run;
 
-use crate::client::table::print;
 use crate::console::messages::{hint, warning};
+use crate::console::table::print;
 use crate::flags::data_dir::DataDirArgs;
 use crate::flags::store::{NamedStore, StoreArgs};
 use roundhouse_storage::backup::{BackupTime, restore, save};

@@ -16,9 +16,9 @@ use crate::client::listing::RunScope;
 use crate::client::own_experiment::{OwnExperiment, Target, print_changed};
 use crate::client::run_status::note_other_comparisons;
 use crate::client::seen::SeenRun;
-use crate::client::table::print;
 use crate::console::exit_code::{NOTHING_TO_DO, nothing_to_do};
 use crate::console::messages::{hint, note, notice};
+use crate::console::table::print;
 use crate::flags::run_at::RUN_OR_EXPERIMENT;
 
 /// Arguments of `coordinator cancel`.

@@ -10,7 +10,7 @@ use roundhouse_server::auth::{
     SecurityDir, add_names, client_identity, credential_name, host_name, write_private,
 };
 
-use crate::client::table::print;
+use crate::console::table::print;
 
 /// Subcommands of `coordinator cert`.
 #[derive(Debug, Subcommand)]

@@ -13,8 +13,8 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_server::PersistentState;
 use roundhouse_storage::single_run::{is_of_one_run, submitted_blob};
 
-use crate::client::table::print;
 use crate::console::messages::{note, warning};
+use crate::console::table::print;
 use crate::flags::data_dir::DataDirArgs;
 use roundhouse_storage::blobs::audit::{BlobTotals, SweepMode, SweepReport};
 use roundhouse_storage::blobs::named::named;

@@ -19,10 +19,10 @@ use serde::Serialize;
 
 use crate::client::listing::RunScope;
 use crate::client::snapshot::CoordinatorSnapshot;
-use crate::client::table::{print, print_json};
 use crate::client::{AccessOptions, CoordinatorConnection, block_on};
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{hint, warning};
+use crate::console::table::{print, print_json};
 
 /// Subcommands of `coordinator credential`.
 #[derive(Debug, Subcommand)]

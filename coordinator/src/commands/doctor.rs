@@ -14,8 +14,8 @@ use roundhouse_worker::commands::cores;
 use roundhouse_worker::commands::isolation::IsolationArgs;
 use serde::Serialize;
 
-use crate::client::table::print_json_or;
-use crate::host_check;
+use crate::console::table::print_json_or;
+use crate::host;
 
 /// Arguments of `coordinator doctor`.
 #[derive(Debug, Args)]
@@ -72,7 +72,7 @@ pub async fn run(args: &DoctorArgs) -> anyhow::Result<ExitCode> {
         Ok(None) => {}
         Ok(Some(IsolationWarning::Plain(warning))) => report.record(warning),
         Ok(Some(IsolationWarning::Banner { lack, risk })) => report.findings.extend([lack, risk.to_owned()]),
-        Err(error) => report.record(error.hint(host_check::GENERATE_ONLY_HINT)),
+        Err(error) => report.record(error.hint(host::check::GENERATE_ONLY_HINT)),
     }
 
     print_json_or(args.json, &report, &report.text(&args.language))?;
@@ -116,12 +116,13 @@ impl HostReport {
         self.languages
             .insert(Language::Python3.to_string(), Some(python.name.clone()));
 
-        let pool = host_check::start(&python, &args.language, args.isolation.flags())?;
+        let pool = host::check::start(&python, &args.language, args.isolation.flags())?;
         self.isolation = Some(pool.isolation());
         self.features = pool.features().clone();
         self.scratch_directory = pool.scratch_directory().map(PathBuf::from);
 
-        let isolation_warning = host_check::prove(&pool, &args.language, args.isolation.flags(), &[]).await?;
+        let isolation_warning =
+            host::check::prove(&pool, &args.language, args.isolation.flags(), &[]).await?;
         if let Some(warning) = pool.scratch_warning() {
             self.record(warning);
         }

@@ -11,10 +11,10 @@ use roundhouse_runtime::access::CoordinatorArgs;
 
 use crate::client::find::pick_worker;
 use crate::client::seen::SeenWorker;
-use crate::client::table::print_json_or;
 use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{hint, note};
+use crate::console::table::print_json_or;
 
 /// Arguments of `coordinator drain`.
 #[derive(Debug, Args)]

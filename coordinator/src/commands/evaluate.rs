@@ -23,7 +23,7 @@ use crate::flags::judging::{HostArgs, JudgingArgs};
 use crate::flags::selection::SelectionArgs;
 use crate::flags::spec::OutputArgs;
 use crate::flags::values::percent;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::command::TypedCommand;
 use crate::request::machine::Machine;
 use crate::request::method::MethodChoice;
@@ -32,7 +32,7 @@ use crate::request::{
     AnswerSource, Fleet, FleetOutput, FleetRequest, Reuse, RunRequest, SampleSource, Stages,
 };
 use crate::run_search::samples_or_one_run;
-use crate::saved_runs::stages::refuse_later_stage;
+use crate::saved::runs::stages::refuse_later_stage;
 use crate::spec::past_run;
 
 /// The flags that cannot apply to a coordinator's workers.

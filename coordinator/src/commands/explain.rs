@@ -6,8 +6,8 @@ use roundhouse_proto::wire::{FieldReader, WireError, v1};
 use serde::Serialize;
 
 use crate::client::ControlPlaneClient;
-use crate::client::table::print_json_or;
 use crate::console::exit_code::{self, WithHint as _};
+use crate::console::table::print_json_or;
 use crate::flags::run_at::RunAt;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 

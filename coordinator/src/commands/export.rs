@@ -10,9 +10,9 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use roundhouse_results::output::export::{ExportFormat, ExportRequest, export};
 use strum::VariantNames;
 
-use crate::client::table::print_bytes;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{note, warning};
+use crate::console::table::print_bytes;
 use crate::run_search::one_run;
 
 /// Arguments of `coordinator export`.

@@ -10,13 +10,13 @@ use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_results::output::pages::{figure_files, sampling_figure};
 
-use crate::client::table::print;
-use crate::comparison::{labels, shown, table_of};
 use crate::console::messages::warning;
+use crate::console::table::print;
+use crate::saved::comparison::{labels, shown, table_of};
 
 use crate::flags::labels::LabelArgs;
-use crate::saved_runs::RunPath;
-use crate::saved_runs::library::RunLibrary;
+use crate::saved::runs::RunPath;
+use crate::saved::runs::library::RunLibrary;
 
 /// Arguments of `coordinator figures`.
 #[derive(Debug, Args)]

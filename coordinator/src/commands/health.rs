@@ -12,7 +12,7 @@ use roundhouse_runtime::monitoring::HealthStatus;
 use tokio::time::timeout;
 
 use crate::client::CoordinatorConnection;
-use crate::client::table::{print, print_json};
+use crate::console::table::{print, print_json};
 use roundhouse_text::line::hinted_lines;
 
 /// The timeout for the check. Service managers wait for five seconds.

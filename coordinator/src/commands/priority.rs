@@ -8,7 +8,7 @@ use roundhouse_proto::wire::v1;
 use crate::client::ControlPlaneClient;
 use crate::client::run_status::already_over;
 use crate::client::seen::SeenRun;
-use crate::client::table::print_json_or;
+use crate::console::table::print_json_or;
 use crate::flags::priority::priority;
 use crate::flags::run_at::RunAt;
 

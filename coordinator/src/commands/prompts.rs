@@ -10,9 +10,9 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::shell_path;
 use roundhouse_worker::generate::prompts::{self, PromptError};
 
-use crate::client::table::print;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::{hint, note, printing};
+use crate::console::table::print;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::templates::file_name;
 

@@ -13,9 +13,9 @@ use roundhouse_server::rpc::blobs_of;
 use roundhouse_storage::single_run::{is_of_one_run, submitted_blob};
 use roundhouse_text::run_id::brief;
 
-use crate::client::table::print;
 use crate::console::exit_code;
 use crate::console::messages::{note, warning};
+use crate::console::table::print;
 use crate::flags::data_dir::DataDirArgs;
 use roundhouse_storage::blobs::named::needed;
 use roundhouse_storage::registry::RunRegistry;

@@ -20,10 +20,10 @@ use roundhouse_storage::data_dir::{STATE_DIR, state_dir_of};
 use roundhouse_storage::disk::if_found;
 use roundhouse_storage::store::StoreError;
 
-use crate::client::table::print;
 use crate::console::messages::{note, warning};
+use crate::console::table::print;
 use crate::run_search::one_run;
-use crate::saved_runs::{problem_files, read_results, read_summary};
+use crate::saved::runs::{problem_files, read_results, read_summary};
 
 /// Arguments of `coordinator report`.
 #[derive(Debug, Args)]

@@ -13,9 +13,9 @@ use roundhouse_text::run_id::brief;
 use serde::Serialize;
 
 use crate::client::run_status::hint_status;
-use crate::client::table::print_json_or;
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{hint, note};
+use crate::console::table::print_json_or;
 use crate::execute::fleet::plan::overtaken::OvertakenRuns;
 use crate::flags::run_at::RunAt;
 

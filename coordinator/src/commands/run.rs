@@ -9,7 +9,7 @@ use crate::execute::local;
 use crate::flags::config::FlagValues;
 use crate::flags::experiment::Experiment;
 use crate::flags::run::RunArgs;
-use crate::host_check::{GENERATE_ONLY_HINT, refusal_in};
+use crate::host::check::{GENERATE_ONLY_HINT, refusal_in};
 use crate::request::{Approval, LocalExperiment, LocalRequest, Reuse};
 use crate::run_search::one_run;
 

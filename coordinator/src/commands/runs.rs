@@ -22,10 +22,10 @@ use self::offline::OfflineRuns;
 use crate::client::listing::RunScope;
 use crate::client::run_status::{damaged_lines, runs_table};
 use crate::client::seen::RunList;
-use crate::client::table::{print, print_json, print_json_or};
 use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{self, note};
+use crate::console::table::{print, print_json, print_json_or};
 
 /// Subcommands of `coordinator runs`.
 #[derive(Debug, Subcommand)]

@@ -15,11 +15,11 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::client::live;
-use crate::client::table::print_json_or;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::sections::{LINE_CHARS_MAX, failure, first_lines, numbered, section};
+use crate::console::table::print_json_or;
 use crate::run_search::one_run;
-use crate::saved_runs::problem_files;
+use crate::saved::runs::problem_files;
 use roundhouse_results::files::evaluation::EvaluationView;
 use roundhouse_results::files::method_rounds::split_log;
 use roundhouse_results::files::run_dir::{ProblemReader, name};

@@ -49,8 +49,8 @@ use crate::flags::config::FlagValues;
 use crate::flags::spec::SpecArgs;
 use crate::flags::store::StoreArgs;
 use crate::observer::follow;
-use crate::page_server::PageServer;
 use crate::request::calls::CallOptions;
+use crate::saved::page_server::PageServer;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 /// Prints lines to stderr without ever blocking the coordinator, even if a pager or a stopped terminal is not reading

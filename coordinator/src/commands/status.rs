@@ -26,10 +26,10 @@ use crate::client::listing::RunScope;
 use crate::client::run_status::{damaged_lines, pass_at_1, runs_table, state};
 use crate::client::seen::{RunList, SeenDamaged, SeenRun, SeenWorker, SeenWorkerState};
 use crate::client::snapshot::CoordinatorSnapshot;
-use crate::client::table::{print, print_json, print_json_or};
 use crate::client::{AccessOptions, CoordinatorConnection, local_runs};
 use crate::console::calls_in_progress;
 use crate::console::messages::{hint, note, suggestion};
+use crate::console::table::{print, print_json, print_json_or};
 use crate::execute::fleet::plan::overtaken::OvertakenRuns;
 use roundhouse_text::number::thousands;
 

@@ -9,11 +9,11 @@ use clap::Args;
 use roundhouse_runtime::access::{AccessOptions, CoordinatorArgs};
 use roundhouse_server::auth::ServerSecurity;
 
-use crate::client::table::print;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::note;
 use crate::console::signals::ShutdownSignals;
-use crate::page_server::PageServer;
+use crate::console::table::print;
+use crate::saved::page_server::PageServer;
 
 /// The default output directory for runs.
 const DEFAULT_DIR: &str = "baseline_outputs";

@@ -20,8 +20,8 @@ use roundhouse_runtime::access::CoordinatorArgs;
 
 use self::board::{DashboardData, PollTargets};
 use self::screen::{TerminalScreen, UserInput};
-use crate::client::table::print;
 use crate::console::signals::ShutdownSignals;
+use crate::console::table::print;
 
 /// The polling interval.
 const INTERVAL: Duration = Duration::from_secs(1);

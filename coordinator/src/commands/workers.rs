@@ -7,9 +7,9 @@ use roundhouse_runtime::access::CoordinatorArgs;
 
 use crate::client::find::pick_worker;
 use crate::client::seen::{SeenEndpoint, SeenWorker};
-use crate::client::table::{print, print_json, table};
 use crate::client::{ControlPlaneClient, CoordinatorConnection};
 use crate::console::messages::{hint, note};
+use crate::console::table::{print, print_json, table};
 
 /// Arguments of `coordinator workers`.
 #[derive(Debug, Args)]

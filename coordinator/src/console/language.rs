@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use roundhouse_core::run::ReportLanguage;
 
 use super::messages::note;
-use crate::note_language;
+use crate::messages::note_language;
 
 /// Whether [`offer_english`] has yet to print its line.
 static OWES_OFFER: AtomicBool = AtomicBool::new(false);

@@ -27,7 +27,7 @@ use roundhouse_storage::store::StoreError;
 use super::backlog::in_turn;
 use super::terminal::above_bars;
 use super::{key_hints, verbosity};
-use crate::message_list::{Entry, MessageList};
+use crate::messages::list::{Entry, MessageList};
 
 /// The hint for a model that does not support chat. OpenAI rejects chat requests for base models and for some models
 /// that require the Responses API.

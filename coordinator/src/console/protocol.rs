@@ -2,7 +2,7 @@
 
 use super::messages::{note, routine};
 use super::verbosity;
-use crate::message_list::{DepartureNote, DepartureVisibility};
+use crate::messages::list::{DepartureNote, DepartureVisibility};
 
 /// Prints the departures that have not been printed yet.
 pub(super) fn print_departures(departures: &DepartureNote) {

@@ -22,7 +22,7 @@ use crate::console::messages;
 use crate::console::signals::exit_on_unawaited_signal;
 use crate::console::verbosity;
 use crate::request::command::TypedCommand;
-use crate::saved_runs::read_alone;
+use crate::saved::runs::read_alone;
 
 struct Experiment<'a, B: BackEnd> {
     back_end: &'a mut B,

@@ -31,12 +31,12 @@ use super::planned::describe_steps;
 use super::tally::Tally;
 use crate::client::CoordinatorConnection;
 use crate::client::stored_runs::SubmitOutput;
-use crate::client::table::{print, print_json_or};
 use crate::console::language;
 use crate::console::messages::{note, notice, suggestion};
+use crate::console::table::{print, print_json_or};
 use crate::console::verbosity;
+use crate::data::problem_cache::ProblemCache;
 use crate::plan::Action;
-use crate::problem_cache::ProblemCache;
 use crate::request::{FleetOutput, FleetRequest, Reuse};
 
 /// Submits the runs of `request`, or finds them again, and follows them if it asks for that.

@@ -33,8 +33,8 @@ use super::tally::Tally;
 use crate::console::exit_code::nothing_to_do;
 use crate::console::signals::exit_on_unawaited_signal;
 use crate::console::{language, messages, verbosity};
-use crate::host_check::refusal_in;
-use crate::problem_cache::ProblemCache;
+use crate::data::problem_cache::ProblemCache;
+use crate::host::check::refusal_in;
 use crate::request::machine::Machine;
 use crate::request::{Approval, LocalRequest, RunRequest};
 

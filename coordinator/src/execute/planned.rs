@@ -8,7 +8,7 @@ use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_proto::GenerationMethod;
 
 use super::driver::facts::{GrowthTerms, RunOutline};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::older_releases::protocol;
 use crate::plan::{Action, Reason, Step, reasons};
 use crate::request::method::MethodChoice;

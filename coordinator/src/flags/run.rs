@@ -12,7 +12,7 @@ use super::endpoints::EndpointArgs;
 use super::judging::HostArgs;
 use super::spec::SpecArgs;
 use super::values::{directory_name, percent};
-use crate::problem_cache::ProblemCache;
+use crate::data::problem_cache::ProblemCache;
 use crate::request::judging::{FLAGS_FOR_NEW_RUNS, FLAGS_FOR_STORED_RUNS};
 use crate::request::machine::Machine;
 use crate::request::{AnswerSource, RunRequest, Stages};

@@ -6,7 +6,7 @@ use roundhouse_runtime::access::CoordinatorArgs;
 use crate::client::CoordinatorConnection;
 use crate::client::find::find;
 use crate::client::seen::SeenRun;
-use crate::client::table::print_json_or;
+use crate::console::table::print_json_or;
 
 /// The help of `RUN` in a command that also takes an experiment.
 pub(crate) const RUN_OR_EXPERIMENT: &str = "The run: an id, an id prefix, a run directory, or `last`; or an experiment's name, for all of your runs in it";

@@ -8,7 +8,7 @@ use roundhouse_proto::diagnostic::Diagnostic;
 
 use super::ModelCheck;
 use super::renewal::CurrentModel;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 /// The models that answer to a session's names at the moment.
 #[derive(Default)]

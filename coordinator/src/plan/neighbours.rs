@@ -5,7 +5,7 @@ use roundhouse_results::output::retry::FRESH_PREFIX;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 use super::Step;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::Reuse;
 
 /// The most experiments that a coordinator is asked about.

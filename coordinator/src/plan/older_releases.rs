@@ -14,7 +14,7 @@ use roundhouse_proto::Digest;
 
 use self::packages::{InheritanceScope, keep_earlier_questions, keep_earlier_wording};
 use super::known::{KnownRun, StoredRun};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::{Reuse, RunPurpose};
 
 /// Reads a blob of a stored run, if that is at hand.

@@ -10,7 +10,7 @@ use roundhouse_runtime::log::MessageKind;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 use super::{Action, FileState, KnownRun, Reason, Step, WantedRun};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 /// The settings of the calls that the two sides need not share.
 const OWN_SETTINGS: [&str; 4] = ["temperature", "max-tokens", "neutral-sampling", "model-for"];

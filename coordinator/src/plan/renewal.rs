@@ -7,7 +7,7 @@ use roundhouse_proto::RunId;
 use roundhouse_results::model::measurement::Aspect;
 
 use super::{KnownRun, Planner, Step, StoredRun, StoredRuns, WantedRun};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::RunPurpose;
 
 /// What is known of the model that a method will get.

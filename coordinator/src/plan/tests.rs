@@ -312,7 +312,7 @@ fn experiment_keeps_its_extraction() {
             purpose: RunPurpose::Measured,
         };
         let mut spec = of_model(model, current);
-        older.fit(&mut spec, "", &mut crate::message_list::MessageList::default());
+        older.fit(&mut spec, "", &mut crate::messages::list::MessageList::default());
         assert_eq!(spec.session.extraction_version.0, expected, "{model}");
     }
 }
@@ -329,7 +329,7 @@ fn fitted(mut spec: RunSpec, stored: &[&RunSpec], scope: InheritanceScope) -> Ru
         purpose: RunPurpose::Measured,
     };
 
-    older.fit(&mut spec, "", &mut crate::message_list::MessageList::default());
+    older.fit(&mut spec, "", &mut crate::messages::list::MessageList::default());
     spec
 }
 

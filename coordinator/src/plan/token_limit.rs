@@ -13,7 +13,7 @@ use roundhouse_text::number::thousands;
 use roundhouse_text::quote::quoted;
 
 use super::older_releases::OlderRuns;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 /// The parts of a fingerprint that decide whether one of a run's models reasons.
 const MODEL_PARTS: [&str; 4] = ["model", "model-for", "model-option", "endpoint"];

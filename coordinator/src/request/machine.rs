@@ -7,7 +7,7 @@ use roundhouse_proto::method_files::SourceSnapshot;
 use roundhouse_runtime::endpoint::{BaseUrl, EndpointFlag, KeyFileFlag, TokenTimeouts};
 use roundhouse_worker::llm::served::ServeOptions;
 
-use crate::problem_cache::ProblemCache;
+use crate::data::problem_cache::ProblemCache;
 
 /// How a run uses this machine.
 #[derive(Clone, Debug, Default)]

@@ -13,7 +13,7 @@ use roundhouse_worker::external::{InstalledMethod, MethodFileError, split_functi
 use serde_json::Value;
 
 use crate::console::exit_code::{self, WithHint as _};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 /// The default for `--method-timeout`.
 const TIMEOUT: Duration = Duration::from_secs(10 * 60);

@@ -3,8 +3,8 @@
 use roundhouse_core::run::DataSet;
 use roundhouse_runtime::log::MessageKind;
 
-use crate::message_list::{DepartureNote, DepartureVisibility, MessageList};
-use crate::note_language;
+use crate::messages::list::{DepartureNote, DepartureVisibility, MessageList};
+use crate::messages::note_language;
 
 /// Notes the range of the problems' contest dates, the faulty problems, the part of the problems that a small run uses,
 /// and any departures from the benchmark's protocol.

@@ -17,9 +17,9 @@ use roundhouse_text::quote::quoted;
 
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::in_backticks;
-use crate::hub::{DataFile, Hub, RemoteSource, remember};
-use crate::message_list::MessageList;
-use crate::note_language;
+use crate::data::hub::{DataFile, Hub, RemoteSource, remember};
+use crate::messages::list::MessageList;
+use crate::messages::note_language;
 
 /// The manifest file that marks a directory as a benchmark.
 const MANIFEST: &str = "benchmark.toml";

@@ -33,8 +33,8 @@ use uuid::Uuid;
 
 use crate::console::count::CountProgress;
 use crate::console::exit_code::{self, WithHint as _};
-use crate::message_list::MessageList;
-use crate::problem_cache::ProblemCache;
+use crate::data::problem_cache::ProblemCache;
+use crate::messages::list::MessageList;
 use crate::request::machine::HostOptions;
 use crate::request::options::{ATTEMPTS_MAX, RunOptions};
 use crate::spec::checker::{ComparatorRules, read_quarantine};

@@ -10,8 +10,8 @@ use roundhouse_results::analysis::figures::USD_PER_MILLION_TOKENS;
 use roundhouse_results::sentences::fill;
 
 use crate::console::exit_code::{self, WithHint as _};
-use crate::message_list::MessageList;
-use crate::note_language;
+use crate::messages::list::MessageList;
+use crate::messages::note_language;
 use crate::request::calls::CallOptions;
 
 impl CallOptions {

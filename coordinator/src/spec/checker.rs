@@ -20,7 +20,7 @@ use roundhouse_proto::{Comparator, KnownFault};
 use roundhouse_text::quote::quoted;
 
 use crate::console::exit_code::{self, WithHint as _};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::judging::RuleChoice;
 use crate::spec::inputs::ProblemOrigin;
 

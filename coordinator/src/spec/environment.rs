@@ -12,7 +12,7 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::spec::benchmark::split;
 use crate::spec::inputs::ProblemOrigin;
 

@@ -18,7 +18,7 @@ use roundhouse_proto::{
 use roundhouse_results::sentences::fill;
 use roundhouse_text::number::thousands;
 
-use crate::note_language;
+use crate::messages::note_language;
 
 /// The number of tokens in a prompt, excluding the problem statement.
 const PROMPT_TOKENS: u64 = 350;

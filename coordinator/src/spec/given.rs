@@ -8,7 +8,7 @@ use roundhouse_proto::{AssemblyRules, Comparator};
 use roundhouse_results::output::export::samples::rows_of_summary;
 
 use super::replies::StoredReplies;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::options::RunOptions;
 use crate::request::{RunContent, SampleSource};
 

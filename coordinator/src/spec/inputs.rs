@@ -19,10 +19,10 @@ use roundhouse_results::model::provenance::REFERENCE_MODEL;
 use roundhouse_results::sentences::fill;
 
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::hub::Hub;
-use crate::message_list::MessageList;
-use crate::note_language;
-use crate::problem_cache::ProblemCache;
+use crate::data::hub::Hub;
+use crate::data::problem_cache::ProblemCache;
+use crate::messages::list::MessageList;
+use crate::messages::note_language;
 use crate::request::SampleSource;
 use crate::request::options::RunOptions;
 use crate::request::variant_data::VariantData;

@@ -19,7 +19,7 @@ use roundhouse_text::quote::quoted;
 
 use super::benchmark::{BenchmarkChoice, split};
 use crate::console::messages::in_backticks;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::judging::{RuleChoice, TierList};
 use crate::request::options::RunOptions;
 

@@ -6,7 +6,7 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_proto::run::benchmark::PackageNotes;
 
 use super::build::RunDraft;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 /// Selects problems, and notes those that are left out as unsupported. Returns the problems and the ids of the others.
 ///

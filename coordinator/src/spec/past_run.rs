@@ -16,7 +16,7 @@ use roundhouse_storage::data_dir::state_dir_of;
 use roundhouse_storage::single_run;
 
 use super::kept_flags;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::options::RunOptions;
 use crate::request::{RunContent, SampleSource};
 

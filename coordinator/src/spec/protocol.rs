@@ -18,7 +18,7 @@ use roundhouse_results::model::provenance::ProgramOrigin;
 use roundhouse_text::escapes::escape;
 use roundhouse_worker::generate::prompts::{self, PromptTemplates};
 
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::build::RunDraft;
 use crate::spec::presets;

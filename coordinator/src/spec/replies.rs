@@ -14,7 +14,7 @@ use roundhouse_results::files::session::TRANSCRIPT_FILE;
 use roundhouse_text::quote::quoted;
 use serde::Deserialize;
 
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 /// The transcripts of a run. They are read one at a time.
 pub(super) struct StoredReplies {

@@ -15,8 +15,8 @@ use roundhouse_results::sentences::fill;
 use roundhouse_runtime::log::Message;
 use roundhouse_text::quote::quoted;
 
-use crate::message_list::MessageList;
-use crate::note_language;
+use crate::messages::list::MessageList;
+use crate::messages::note_language;
 
 /// The maximum number of warnings to show about data set rows. The rest are only counted.
 const WARNINGS_SHOWN: usize = 10;

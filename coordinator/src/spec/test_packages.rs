@@ -7,7 +7,7 @@ use roundhouse_judge::language::{HIDDEN_PACKAGE_HINT, ModuleAbsence, PythonInsta
 use roundhouse_proto::diagnostic::Diagnostic;
 
 use crate::console::messages::in_backticks;
-use crate::message_list::{MessageList, MessageReceiver};
+use crate::messages::list::{MessageList, MessageReceiver};
 
 /// A [`check`] of a harness's packages on a thread of its own, because it starts the interpreter several times. Dropping
 /// this value waits for the thread, so that no warning is lost.

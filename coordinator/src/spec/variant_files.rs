@@ -8,8 +8,8 @@ use roundhouse_dataset::benchmark::download::{VariantSource, files_in};
 use roundhouse_dataset::{DatasetError, LoadedDataset, RowPurpose};
 use roundhouse_proto::Digest;
 
-use crate::message_list::MessageList;
-use crate::problem_cache::ProblemCache;
+use crate::data::problem_cache::ProblemCache;
+use crate::messages::list::MessageList;
 use crate::request::variant_data::VariantData;
 use crate::spec::benchmark::BenchmarkChoice;
 

@@ -14,8 +14,8 @@ use roundhouse_text::quote::quoted;
 
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::in_backticks;
-use crate::hub::{DataFile, Hub, RemoteSource};
-use crate::message_list::MessageList;
+use crate::data::hub::{DataFile, Hub, RemoteSource};
+use crate::messages::list::MessageList;
 use crate::request::options::RunOptions;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::protocol;

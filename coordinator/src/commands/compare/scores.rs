@@ -3,11 +3,11 @@
 use roundhouse_core::run::ReportLanguage;
 
 use super::{CompareArgs, ComparisonFormat};
-use crate::client::table::{print, print_json};
-use crate::comparison::{labels, print_as_text, table_of};
 use crate::console::messages::note;
-use crate::saved_runs::RunPath;
-use crate::saved_runs::library::RunLibrary;
+use crate::console::table::{print, print_json};
+use crate::saved::comparison::{labels, print_as_text, table_of};
+use crate::saved::runs::RunPath;
+use crate::saved::runs::library::RunLibrary;
 
 /// Prints the scores and the comparisons. Without `--lang`, they are in the language of a run's report.
 pub(super) fn run(args: &CompareArgs) -> anyhow::Result<()> {

@@ -11,8 +11,8 @@ use roundhouse_dataset::Benchmark;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_path;
 
-use crate::client::table::print;
 use crate::console::messages::hint;
+use crate::console::table::print;
 use crate::spec::benchmark::{split, unknown};
 
 /// Arguments of `coordinator dataset export`.

@@ -8,10 +8,10 @@ use clap::Args;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_storage::new_file::NewFile;
 
-use crate::client::table::print;
 use crate::console::exit_code::usage;
 use crate::console::messages::{note, printing};
-use crate::hub::{DataFile, Hub, remember};
+use crate::console::table::print;
+use crate::data::hub::{DataFile, Hub, remember};
 use crate::spec::benchmark::{BenchmarkChoice, DataLocation};
 
 /// Arguments of `coordinator dataset fetch`.

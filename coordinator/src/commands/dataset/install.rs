@@ -16,9 +16,9 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_path;
 use rustix::fs::Mode;
 
-use crate::client::table::print;
 use crate::console::exit_code::usage;
 use crate::console::messages::{hint, note, printing, warning};
+use crate::console::table::print;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::environment::{default_directory, difference, python_in};
 

@@ -7,9 +7,9 @@ use roundhouse_dataset::Benchmark;
 use roundhouse_text::number::{bytes, thousands};
 use serde::Serialize;
 
-use crate::client::table::{print, print_json, table};
 use crate::console::messages::{hint, in_backticks, note};
-use crate::hub::{Hub, RemoteSource};
+use crate::console::table::{print, print_json, table};
+use crate::data::hub::{Hub, RemoteSource};
 use crate::spec::benchmark::{BenchmarkChoice, DataLocation};
 
 /// Arguments of `coordinator dataset list`.

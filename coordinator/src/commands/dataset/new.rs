@@ -14,10 +14,10 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_path;
 use roundhouse_text::quote::quoted;
 
-use crate::client::table::print;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::{hint, note, warning};
-use crate::message_list::MessageList;
+use crate::console::table::print;
+use crate::messages::list::MessageList;
 use crate::spec::benchmark::BenchmarkChoice;
 
 /// The number of problems on which each candidate for a draft is tried.

@@ -18,8 +18,8 @@ use roundhouse_worker::llm::CallKind;
 use serde::Serialize;
 
 use super::show::ShowArgs;
-use crate::client::table::print_json_or;
-use crate::message_list::MessageList;
+use crate::console::table::print_json_or;
+use crate::messages::list::MessageList;
 use crate::request::method::{MethodChoice, MethodOptions};
 use crate::request::options::{Preset, RunOptions};
 use crate::spec::benchmark::BenchmarkChoice;

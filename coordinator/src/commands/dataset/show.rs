@@ -10,9 +10,9 @@ use roundhouse_proto::{Language, Tier};
 use serde::Serialize;
 
 use super::prompt::{self, PromptArgs};
-use crate::client::table::print_json_or;
 use crate::console::count;
 use crate::console::messages::{printing, warning};
+use crate::console::table::print_json_or;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::inputs::load_named;
 use roundhouse_dataset::{

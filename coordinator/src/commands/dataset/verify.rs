@@ -34,7 +34,7 @@ use crate::client::block_on;
 use crate::console::count::{self, CountProgress};
 use crate::console::messages::{hint, note, printing, warning};
 use crate::console::{exit_code, messages};
-use crate::sandboxes;
+use crate::host::sandboxes;
 use crate::spec::benchmark::BenchmarkChoice;
 use crate::spec::checker::{ComparatorRules, check_flags};
 use crate::spec::environment;

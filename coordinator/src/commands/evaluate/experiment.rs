@@ -7,14 +7,14 @@ use roundhouse_core::run::ReportLanguage;
 use roundhouse_results::analysis::saved_figures::RunFigures;
 use roundhouse_storage::data_dir::STATE_DIR;
 
-use crate::comparison::print_table;
 use crate::console::exit_code::{self, INCOMPLETE, INTERRUPTED, NOTHING_TO_DO};
 use crate::console::messages::{hint, notice, warning};
 use crate::execute::local::is_incomplete;
 use crate::request::RunRequest;
 use crate::request::machine::Machine;
-use crate::saved_runs;
-use crate::saved_runs::superseded::is_superseded;
+use crate::saved;
+use crate::saved::comparison::print_table;
+use crate::saved::runs::superseded::is_superseded;
 
 /// Lists the current runs below `dir`, sorted by name. There are none if `dir` is itself a run.
 pub(super) fn run_dirs(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
@@ -23,7 +23,7 @@ pub(super) fn run_dirs(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     }
 
     let mut run_dirs = Vec::new();
-    for run in saved_runs::find(&[dir.to_owned()]).into_iter().rev() {
+    for run in saved::runs::find(&[dir.to_owned()]).into_iter().rev() {
         if run.path != dir && !is_superseded(&run.path)? {
             run_dirs.push(run.path);
         }
@@ -96,7 +96,7 @@ fn check_scores(run_dirs: &[PathBuf], fail_under: Option<f64>) -> anyhow::Result
 
     let mut lowest = f64::INFINITY;
     for dir in run_dirs {
-        let results = RunFigures::from_summary(&saved_runs::read_summary(dir)?)?;
+        let results = RunFigures::from_summary(&saved::runs::read_summary(dir)?)?;
         lowest = lowest.min(results.figures.pass_at_1());
     }
     Ok(exit_code::for_run(None, lowest, fail_under))

@@ -16,12 +16,12 @@ use crate::client::CoordinatorConnection;
 use crate::client::experiments::SeenComparison;
 use crate::client::run_files::fetch_all;
 use crate::client::seen::SeenRun;
-use crate::client::table::print;
-use crate::comparison::baseline::CONCLUSION_FILE;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{hint, note, notice, warning};
+use crate::console::table::print;
 use crate::console::warnings;
-use crate::saved_runs::terms::{self, TERMS_FILE};
+use crate::saved::comparison::baseline::CONCLUSION_FILE;
+use crate::saved::runs::terms::{self, TERMS_FILE};
 
 /// Downloads `runs`, which have the newest first, into one directory.
 pub(super) async fn fetch(

@@ -15,7 +15,7 @@ use roundhouse_worker::external::MethodPlace;
 
 use super::{CommandParser, URL_PLACEHOLDER};
 use crate::console::messages::{hint, note, warning};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::judging::RuleChoice;
 use crate::request::machine::Machine;
 use crate::request::options::RunOptions;

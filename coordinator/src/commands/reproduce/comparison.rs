@@ -11,8 +11,8 @@ use roundhouse_text::quote::plain;
 
 use super::{Flags, command_line};
 use crate::console::messages::{hint, notice};
-use crate::saved_runs;
-use crate::saved_runs::terms::{self, TERMS_FILE};
+use crate::saved;
+use crate::saved::runs::terms::{self, TERMS_FILE};
 
 /// Prints the command, if the run in `run_dir` has a conclusion. `run_args` repeat that run alone.
 pub(super) fn explain(run_dir: &Path, run_args: &[String]) {
@@ -71,7 +71,7 @@ fn comparison_args(run_args: &[String], sampling: BaselineSampling, terms: &Comp
 
 /// Reads the settings from the baseline itself, for a conclusion of an older release.
 fn sampling_beside(run_dir: &Path, terms: &ComparisonTerms) -> Option<BaselineSampling> {
-    let runs = saved_runs::beside(run_dir);
+    let runs = saved::runs::beside(run_dir);
     let found = runs.iter().find(|run| {
         run.figures()
             .is_ok_and(|summary| summary.run_id == terms.baseline)

@@ -9,7 +9,7 @@ use roundhouse_text::number::thousands;
 use serde::Serialize;
 
 use crate::client::seen::RunList;
-use crate::client::table::table;
+use crate::console::table::table;
 
 /// What the runs of one owner have used. The field names are the keys in `--json` output.
 #[derive(Debug, Default, Serialize)]

@@ -5,7 +5,7 @@ use roundhouse_core::limits::pricing::Spending;
 use roundhouse_text::number::thousands;
 
 use super::next_stage::WantedStage;
-use crate::comparison::BUDGET_MARGIN;
+use crate::saved::comparison::BUDGET_MARGIN;
 
 /// Why a run does not start.
 #[derive(Debug, PartialEq)]

@@ -11,8 +11,6 @@ use roundhouse_text::number::thousands;
 
 use super::back_end::{BackEnd, PlanOn, RunOn};
 use super::bill::{self, ExperimentBill};
-use crate::comparison::baseline::CommandTerms;
-use crate::comparison::{ConcludedExperiment, print_table};
 use crate::console::messages::{self, hint, note, notice, printing, warning};
 use crate::console::verbosity;
 use crate::execute::driver::facts::{MethodHealth, RunStatus};
@@ -20,7 +18,9 @@ use crate::execute::tally::Tally;
 use crate::request::Stages;
 use crate::request::calls::CallOptions;
 use crate::request::command::TypedCommand;
-use crate::saved_runs::read_alone;
+use crate::saved::comparison::baseline::CommandTerms;
+use crate::saved::comparison::{ConcludedExperiment, print_table};
+use crate::saved::runs::read_alone;
 
 /// What the end of an experiment needs besides its runs.
 pub(crate) struct Ending<'a> {

@@ -26,7 +26,7 @@ use crate::execute::experiment::{announcing, drive};
 use crate::execute::planned::describe_steps;
 use crate::request::machine::Machine;
 use crate::request::{Approval, LocalExperiment, RunRequest};
-use crate::saved_runs::superseded;
+use crate::saved::runs::superseded;
 
 /// Carries out the experiment. It must have at least one run.
 pub(super) fn execute(

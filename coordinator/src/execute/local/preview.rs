@@ -3,10 +3,10 @@
 use roundhouse_core::run::ModelAt;
 use roundhouse_server::driver::stamp;
 
-use crate::client::table::print;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::note;
 use crate::console::prompt::confirm;
+use crate::console::table::print;
 use crate::request::Approval;
 use crate::spec::build::RunDraft;
 use crate::spec::estimate::RunEstimate;

@@ -21,7 +21,7 @@ use super::sharing::RunShare;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::printing;
 use crate::execute::unused::{RunFacts, Way};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::KnownRun;
 use crate::request::command::TypedCommand;
 use crate::request::machine::{EndpointOptions, Machine};

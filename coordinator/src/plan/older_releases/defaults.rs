@@ -10,7 +10,7 @@ use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 use super::OlderRuns;
 use super::protocol::EarlierSettings;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::known::{KnownRun, StoredRun, WantedRun};
 use crate::request::{Reuse, RunPurpose, RunRequest};
 use crate::spec::inputs::{RunInputs, RunProblems};

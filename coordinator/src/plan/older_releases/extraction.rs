@@ -12,7 +12,7 @@ use roundhouse_proto::ExtractionVersion;
 
 use super::OlderRuns;
 use super::packages::InheritanceScope;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::Reuse;
 
 impl OlderRuns<'_> {

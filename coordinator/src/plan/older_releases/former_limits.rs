@@ -10,7 +10,7 @@ use roundhouse_proto::REASONING_MAX_TOKENS;
 
 use super::OlderRuns;
 use super::packages::InheritanceScope;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::KnownRun;
 use crate::plan::token_limit::LimitRule;
 use crate::request::Reuse;

@@ -8,7 +8,7 @@ use roundhouse_proto::run::benchmark::ComparatorOrigin;
 
 use super::OlderRuns;
 use super::packages::InheritanceScope;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::KnownRun;
 use crate::spec::former_judging::{FormerJudging, former_comparator, names_checkers};
 

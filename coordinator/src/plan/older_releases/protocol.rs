@@ -14,7 +14,7 @@ use roundhouse_proto::{Comparator, CompletionPrompt, ExtractionRule, Limits, Lim
 use roundhouse_results::model::measurement::{Difference, Measurement};
 use roundhouse_results::model::provenance::ProgramOrigin;
 
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::spec::build::{RunDraft, judging_choices};
 
 /// The settings of a run that were different under the earlier protocol. `None` stands for one that a flag has set.

@@ -3,7 +3,7 @@
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::{ProblemSpec, is_default};
 
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 /// Whether `stored` is `problem` in the wording of release 0.5.
 pub fn is_earlier_form(stored: &ProblemSpec, problem: &ProblemSpec) -> bool {

@@ -19,8 +19,8 @@ use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
 use super::{RunDraft, STORE, source_ids};
 use crate::console::exit_code::{self, WithHint as _};
-use crate::message_list::MessageList;
-use crate::problem_cache::{ProblemReader, ReadProblem, WantedCases};
+use crate::data::problem_cache::{ProblemReader, ReadProblem, WantedCases};
+use crate::messages::list::MessageList;
 use crate::request::options::ProblemNames;
 use crate::spec::given::GivenSamples;
 use crate::spec::package_questions;

@@ -7,8 +7,8 @@ use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::quote::plain;
 
 use super::{RunDraft, STORE};
-use crate::message_list::MessageList;
-use crate::problem_cache::WantedCases;
+use crate::data::problem_cache::WantedCases;
+use crate::messages::list::MessageList;
 
 impl<'a> RunDraft<'a> {
     /// Puts the tests that other runs have into `store`. Afterwards, the draft depends on no other run.

@@ -8,7 +8,7 @@ use roundhouse_dataset::ProblemHead;
 use roundhouse_proto::checker::{CPP_EXTENSIONS, CheckerFile, CheckerKind};
 use roundhouse_text::quote::quoted;
 
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 /// Returns the checkers and interactors in a directory, keyed by problem position. Warns about files that match no
 /// problem.

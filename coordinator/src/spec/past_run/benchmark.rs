@@ -11,7 +11,7 @@ use roundhouse_proto::run::benchmark::BenchmarkRules;
 use roundhouse_text::quote::quoted;
 
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::options::RunOptions;
 use crate::spec::benchmark::{recorded_name, split};
 

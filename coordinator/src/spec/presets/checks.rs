@@ -13,7 +13,7 @@ use roundhouse_results::files::recording::RecordedSettings;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
 
 use crate::console::exit_code::{self, WithHint as _};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::options::RunOptions;
 
 /// Checks that the session flags are compatible. `recorded` holds the settings of a replayed recording.

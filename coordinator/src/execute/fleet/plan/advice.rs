@@ -10,7 +10,7 @@ use roundhouse_runtime::log::MessageKind;
 use super::RunPreparer;
 use crate::client::listing::RunScope;
 use crate::client::run_files::fetch_summary;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::{Action, Step, neighbours, renewal};
 use crate::request::{Fleet, RunRequest};
 

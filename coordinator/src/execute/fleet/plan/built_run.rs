@@ -7,7 +7,7 @@ use roundhouse_server::driver::stamp;
 
 use crate::console::messages::printing;
 use crate::console::verbosity;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::older_releases::protocol::EarlierSettings;
 use crate::request::{AnswerSource, Fleet, RunRequest};
 use crate::spec::announcement;

@@ -16,7 +16,7 @@ use roundhouse_worker::external::{InstalledMethod, MethodPlace};
 use crate::client::CoordinatorConnection;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::warning;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::copies::{DifferingFile, MethodCopies, RecordedRun};
 use crate::plan::{KnownRun, Step};
 

@@ -11,7 +11,7 @@ use super::method_copies::{listed, listed_groups};
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenWorkerState;
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::request::method::MethodOptions;
 
 /// The external methods of the workers that accept jobs, each with the names of those workers.

@@ -12,7 +12,7 @@ use super::built_run::BuiltRun;
 use super::overtaken::{Overtaking, find_overtakings};
 use crate::client::CoordinatorConnection;
 use crate::client::seen::SeenRun;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::older_releases::OlderRuns;
 use crate::plan::older_releases::packages::InheritanceScope;
 use crate::plan::older_releases::protocol;

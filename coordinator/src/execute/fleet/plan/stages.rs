@@ -11,7 +11,7 @@ use super::planner::FleetPlanner;
 use crate::client::CoordinatorConnection;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::fleet::model_check::{WaitPolicy, current_models};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::{KnownRun, ModelCheck, Step, WantedRun};
 use crate::request::{Reuse, RunPurpose};
 use crate::spec::stage;

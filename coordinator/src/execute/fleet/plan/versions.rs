@@ -9,7 +9,7 @@ use super::history::ExperimentHistory;
 use super::method_copies;
 use super::method_offers::{self, MethodOffers};
 use super::{FleetSetup, RunPreparer};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::copies::MethodCopies;
 use crate::plan::{KnownMethod, KnownRun, Step, WantedRun, reasons};
 use crate::request::method::{MethodChoice, MethodOptions};

@@ -32,13 +32,13 @@ use crate::execute::local::run::{ExperimentPart, LocalRun, variable};
 use crate::execute::local::sharing::RunShare;
 use crate::execute::local::stored::directory::{names_in, read_status};
 use crate::execute::local::stored::method_edits;
-use crate::host_check::refusal_in;
-use crate::message_list::MessageList;
+use crate::host::check::refusal_in;
+use crate::messages::list::MessageList;
 use crate::plan::ModelCheck;
 use crate::request::calls::DollarAmount;
 use crate::request::machine::Machine;
 use crate::request::{Approval, LocalExperiment, Reuse, RunPurpose, RunRequest};
-use crate::saved_runs::library::RunLibrary;
+use crate::saved::runs::library::RunLibrary;
 
 /// Performs the runs of an experiment whose directory is locked.
 pub(super) struct LocalBackEnd<'a> {

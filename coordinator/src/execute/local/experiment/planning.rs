@@ -22,7 +22,7 @@ use crate::execute::local::stored::method_edits::StoredFiles;
 use crate::execute::local::stored::{directory, observations};
 use crate::execute::planned::{CommandPlan, PlannedRun, estimate, plan_with_baselines};
 use crate::execute::unused::UnusedFlags;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::directory::UsualDirectory;
 use crate::plan::older_releases::OlderRuns;
 use crate::plan::older_releases::defaults::DefaultsChoice;

@@ -11,7 +11,7 @@ use roundhouse_runtime::endpoint::KeySource;
 
 use super::{deferred, interpreter};
 use crate::execute::local::run::LocalRun;
-use crate::host_check;
+use crate::host;
 use crate::spec::inputs::RunInputs;
 use crate::spec::model_servers::ModelServers;
 
@@ -30,9 +30,9 @@ pub(crate) async fn prove(
     });
     let private: Vec<PathBuf> = keys.chain(state).map(Path::to_owned).collect();
 
-    let pool = host_check::start(interpreter, languages, run.isolation())?;
+    let pool = host::check::start(interpreter, languages, run.isolation())?;
     // The evaluation worker prints any warning.
-    host_check::prove(&pool, languages, run.isolation(), &private).await?;
+    host::check::prove(&pool, languages, run.isolation(), &private).await?;
     Ok(())
 }
 

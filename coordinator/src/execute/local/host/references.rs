@@ -20,9 +20,9 @@ use roundhouse_text::quote::quoted;
 use roundhouse_worker::prepare::{PreparedProblem, ProgramInput};
 
 use crate::console::messages::{hint, note, warning};
+use crate::data::problem_cache::{ReadProblem, WantedCases};
 use crate::execute::local::run::LocalRun;
-use crate::problem_cache::{ReadProblem, WantedCases};
-use crate::sandboxes;
+use crate::host::sandboxes;
 use crate::spec::build::RunDraft;
 
 /// The cache entry for a solution that passed.

@@ -13,7 +13,7 @@ use roundhouse_worker::llm::{CallKind, protocol};
 
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::{self, BASE_MODEL_HINT, in_backticks, warning};
-use crate::note_language;
+use crate::messages::note_language;
 use crate::plan::CurrentModels;
 use crate::plan::token_limit::ReasoningCheck;
 use crate::request::machine::EndpointOptions;

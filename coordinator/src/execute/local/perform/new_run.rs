@@ -39,7 +39,7 @@ use crate::execute::local::model::model_check;
 use crate::execute::local::preview;
 use crate::execute::local::run::{LocalRun, variable};
 use crate::execute::local::stored::{directory, file_history, method_file};
-use crate::note_language;
+use crate::messages::note_language;
 use crate::plan::older_releases::wording;
 use crate::plan::reasons;
 use crate::plan::token_limit::LimitRule;

@@ -37,7 +37,7 @@ use crate::execute::local::stored::{
     file_history, method_edits, method_file, new_rules, observations, traced_files,
 };
 use crate::execute::unused::{RunFacts, Way};
-use crate::note_language;
+use crate::messages::note_language;
 use crate::request::Stages;
 use crate::spec::announcement;
 use crate::spec::model_servers::ModelServers;

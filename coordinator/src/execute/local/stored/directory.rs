@@ -23,7 +23,7 @@ use super::observations;
 use crate::execute::experiment::bill::RunBill;
 use crate::plan::directory::ends_with_id;
 use crate::plan::{KnownRun, RunProgress, StoredRun, StoredRuns, UnreadableRun};
-use crate::saved_runs::superseded;
+use crate::saved::runs::superseded;
 
 /// An empty file in the data directory of a run whose rules `evaluate --run` has changed.
 pub(crate) const AMENDED_FILE: &str = "amended";

@@ -14,7 +14,7 @@ use roundhouse_storage::{private_file, single_run};
 
 use super::directory::names_in;
 use super::{method_file, traced_files};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::directory::ends_with_id;
 use crate::plan::reasons;
 

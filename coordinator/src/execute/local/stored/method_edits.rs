@@ -14,7 +14,7 @@ use roundhouse_worker::external::{InstalledMethod, MethodPlace};
 use super::file_history;
 use super::traced_files::{all_files, files_of, sessions};
 use crate::console::exit_code::{WithHint as _, usage};
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 use crate::plan::{FileState, KnownRun, Step, StoredRuns, reasons};
 
 /// The files of the stored runs of an experiment. Each store is opened only once.

@@ -18,7 +18,7 @@ use roundhouse_storage::disk::if_found;
 use roundhouse_text::secrets::{find_keys, is_secret_name};
 use roundhouse_worker::external::{MethodPlace, SecretScreen, has_url_with_password, sets_secret};
 
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const TOTAL_BYTES_MAX: u64 = 16 << 20;

@@ -17,8 +17,8 @@ use roundhouse_storage::failpoint;
 
 use super::Services;
 use super::mandate::Mandate;
-use crate::comparison::baseline::{BaselineComparison, CONCLUSION_FILE, CommandTerms, FIGURE_FILE};
 use crate::execute::fleet::plan::history::tried_methods;
+use crate::saved::comparison::baseline::{BaselineComparison, CONCLUSION_FILE, CommandTerms, FIGURE_FILE};
 
 /// The figure of all methods, in the directory of their baseline.
 const COMMON_FIGURE_FILE: &str = "comparison.svg";

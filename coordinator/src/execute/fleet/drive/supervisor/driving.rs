@@ -24,7 +24,7 @@ use crate::execute::fleet::drive::facts;
 use crate::execute::fleet::plan::history::ExperimentHistory;
 use crate::execute::fleet::plan::stages::{DerivedStage, StagePlanner};
 use crate::plan::ModelCheck;
-use crate::saved_runs::read_alone;
+use crate::saved::runs::read_alone;
 
 /// How often a driver begins before it reports its error to the user.
 const ATTEMPTS_MAX: u32 = 3;

@@ -12,7 +12,7 @@ use roundhouse_tests::entries;
 use roundhouse_tests::hub::{DownloadFault, HeaderRewrite, MockHub};
 
 use super::*;
-use crate::message_list::MessageList;
+use crate::messages::list::MessageList;
 
 const REPOSITORY: &str = "owner/set";
 const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";

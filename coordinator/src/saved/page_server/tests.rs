@@ -18,7 +18,7 @@ use tower::ServiceExt as _;
 use super::site::{SiteData, router};
 use crate::client::live::LivePoller;
 use crate::commands::report;
-use crate::saved_runs::library::RunLibrary;
+use crate::saved::runs::library::RunLibrary;
 
 /// A run name that would break out of an HTML attribute and needs escaping in a URL.
 const HOSTILE: &str = "run_\"><script>alert(1)<&script>%2e %";

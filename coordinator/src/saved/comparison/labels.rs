@@ -10,7 +10,7 @@ use roundhouse_text::quote::plain;
 use super::shown;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::run_search::one_run;
-use crate::saved_runs::RunPath;
+use crate::saved::runs::RunPath;
 
 /// Returns the labels, by the indices of their `runs`. `keys` identify the same runs in `table`.
 pub(crate) fn resolve(

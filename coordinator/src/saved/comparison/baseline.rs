@@ -16,9 +16,9 @@ use roundhouse_results::model::terms::{BaselineSampling, ComparisonTerms};
 use roundhouse_results::output::pages::sampling_figure;
 use roundhouse_server::driver::stamp;
 
-use crate::saved_runs::read_alone;
-use crate::saved_runs::stages::with_later_stages;
-use crate::saved_runs::terms::TERMS_FILE;
+use crate::saved::runs::read_alone;
+use crate::saved::runs::stages::with_later_stages;
+use crate::saved::runs::terms::TERMS_FILE;
 
 /// The text of a method's conclusion.
 pub(crate) const CONCLUSION_FILE: &str = "conclusion.txt";

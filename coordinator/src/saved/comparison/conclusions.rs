@@ -16,8 +16,8 @@ use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
 use super::baseline::{BaselineComparison, CONCLUSION_FILE, CommandTerms, FIGURE_FILE};
 use super::shown;
-use crate::client::table::print;
 use crate::console::messages::{self, warning};
+use crate::console::table::print;
 use crate::request::command::TypedCommand;
 
 /// A suggested budget allows this multiple of the estimate, since the last stage may go beyond the method's cost.

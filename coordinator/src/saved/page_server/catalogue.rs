@@ -10,8 +10,8 @@ use roundhouse_results::output::pages::runs::ListedRun;
 
 use crate::client::live::LiveRun;
 use crate::plan::directory::ends_with_id;
-use crate::saved_runs::RunPath;
-use crate::saved_runs::library::RunLibrary;
+use crate::saved::runs::RunPath;
+use crate::saved::runs::library::RunLibrary;
 
 /// An experiment, or a single run.
 pub(super) struct RunGroup {

@@ -23,8 +23,9 @@ use roundhouse_results::model::summary::SummaryDocument;
 use roundhouse_results::model::terms::ComparisonTerms;
 use roundhouse_storage::data_dir::STATE_DIR;
 
-use crate::saved_runs::terms::TERMS_FILE;
-use crate::saved_runs::{self, RunPath};
+use crate::saved;
+use crate::saved::runs::RunPath;
+use crate::saved::runs::terms::TERMS_FILE;
 
 /// The maximum number of runs to list. The newest are kept.
 const RUNS_MAX: usize = 1_000;
@@ -153,7 +154,7 @@ impl RunLibrary {
 
     /// Lists the runs, newest first.
     pub(crate) fn list(&self) -> Vec<RunPath> {
-        let mut found = saved_runs::find(&self.dirs);
+        let mut found = saved::runs::find(&self.dirs);
         found.truncate(RUNS_MAX);
         found
     }
@@ -194,7 +195,7 @@ impl RunLibrary {
         if let Some(version) = &mut version
             && let Ok(Some(summary)) = self.figures(run)
         {
-            let dirs = saved_runs::stages::find(&summary, &path).into_values().flatten();
+            let dirs = saved::runs::stages::find(&summary, &path).into_values().flatten();
             let terms = FileVersion::from_file(&path.join(TERMS_FILE));
             for file in dirs.filter_map(|dir| FileVersion::read(&dir)).chain(terms) {
                 version.include(file);
@@ -254,7 +255,7 @@ impl RunLibrary {
             return Ok(Arc::new(None));
         }
 
-        key.extend(saved_runs::beside(&b.path).iter().map(cache_key));
+        key.extend(saved::runs::beside(&b.path).iter().map(cache_key));
         let label = table.method_of(&b.key, ReportLanguage::En);
         self.pairs
             .value((key, label), || Ok(Arc::new(self.compare(table, &[a, b])?.pop())))
@@ -295,7 +296,7 @@ impl RunLibrary {
             self.tried
                 .infallible_value(key, || run.tried_method().map(Arc::new))
         };
-        saved_runs::inside(dir).iter().filter_map(read).collect()
+        saved::runs::inside(dir).iter().filter_map(read).collect()
     }
 }
 

@@ -12,11 +12,12 @@ use roundhouse_core::run::ReportLanguage;
 use roundhouse_results::analysis::score_table::{CellMeasure, MissingMeasure, ScoreTable};
 
 pub(crate) use self::conclusions::{BUDGET_MARGIN, ConcludedExperiment, write_figure};
-use crate::client::table::print;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::warning;
-use crate::saved_runs::library::RunLibrary;
-use crate::saved_runs::{self, RunPath};
+use crate::console::table::print;
+use crate::saved;
+use crate::saved::runs::RunPath;
+use crate::saved::runs::library::RunLibrary;
 
 /// Prints the table of the runs in and below `dirs` as text.
 ///
@@ -47,7 +48,7 @@ pub(crate) fn table_of(library: &RunLibrary, dirs: &[PathBuf]) -> anyhow::Result
             .hint("name run directories, or directories with runs in them"));
     }
 
-    let runs = saved_runs::find(dirs);
+    let runs = saved::runs::find(dirs);
     let table = library.arrange(&runs);
     if table.is_empty() {
         for line in table.notes(ReportLanguage::En) {

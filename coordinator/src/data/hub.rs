@@ -32,7 +32,7 @@ use self::error::DownloadError;
 use self::http::{HubClient, RetryPolicy};
 use crate::client::block_on;
 use crate::console::messages::{self, line, note, warning};
-use crate::note_language;
+use crate::messages::note_language;
 
 /// The URL of the official Hugging Face hub.
 const ENDPOINT: &str = "https://huggingface.co";

@@ -24,7 +24,7 @@ use self::site::SiteData;
 use crate::client::live::LivePoller;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::warning;
-use crate::saved_runs::library::RunLibrary;
+use crate::saved::runs::library::RunLibrary;
 
 /// The web server that serves the pages, bound to an address on this host.
 pub(crate) struct PageServer {
