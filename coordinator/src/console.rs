@@ -40,7 +40,7 @@ pub use progress::{ProgressCounts, ProgressDisplay, calls_in_progress};
 use roundhouse_results::analysis::figures::{RoundedTimes, RunStatistics};
 use roundhouse_results::files::run_dir::name::ARCHIVE_FILE;
 use roundhouse_results::files::summary::SUMMARY_FILE;
-use roundhouse_results::sentences::{Texts, fill, rule};
+use roundhouse_results::sentences::{Template, Texts, fill, rule};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 use roundhouse_text::number::{percent, seconds, seconds_per, thousands};
 pub use terminal::TerminalProperties;
@@ -318,7 +318,7 @@ impl<W: Write> RunConsole<W> {
         }
 
         if figures.cost_may_be_incomplete {
-            self.fill(texts.cost_incomplete, &[]);
+            self.line(texts.cost_incomplete);
         }
     }
 
@@ -465,7 +465,7 @@ impl<W: Write> RunConsole<W> {
         self.line(&rule());
     }
 
-    fn fill(&mut self, template: &str, values: &[&dyn Display]) {
+    fn fill<const N: usize>(&mut self, template: Template<N>, values: &[&dyn Display; N]) {
         self.line(&fill(template, values));
     }
 

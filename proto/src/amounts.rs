@@ -52,7 +52,7 @@ pub fn counted(count: impl Display, noun: &str) -> String {
 }
 
 /// Chooses the word that agrees with a count, such as `is` or `are`.
-pub fn plural<'a>(count: impl Display, one: &'a str, other: &'a str) -> &'a str {
+pub fn plural<T>(count: impl Display, one: T, other: T) -> T {
     if count.to_string() == "1" { one } else { other }
 }
 

@@ -1,6 +1,13 @@
 //! All messages for the console and REPORT.txt, in one table per language. Other programs search for these lines and
 //! compare them byte for byte, so any change here changes the output format.
 
+/// Expands to the type that stands for the number of placeholders in a text.
+macro_rules! placeholders {
+    ($text:literal) => {
+        $crate::sentences::template::Placeholders<{ $crate::sentences::template::placeholder_count($text) }>
+    };
+}
+
 /// Declares a message table. Each entry has a name, the Chinese text and the English text. Nested tables are listed
 /// after `with`.
 macro_rules! words {
@@ -13,13 +20,19 @@ macro_rules! words {
         #[derive(Debug)]
         #[expect(missing_docs, reason = "each field is named after its sentence")]
         pub struct $table {
-            $($(#[$doc])* pub $name: &'static str,)*
+            $($(#[$doc])* pub $name: <placeholders!($en) as $crate::sentences::template::EntryType>::Entry,)*
             $($(pub $part: $part_table,)*)?
         }
 
         impl $table {
-            pub(crate) const ZH: Self = Self { $($name: $zh,)* $($($part: $part_table::ZH,)*)? };
-            pub(crate) const EN: Self = Self { $($name: $en,)* $($($part: $part_table::EN,)*)? };
+            pub(crate) const ZH: Self = Self {
+                $($name: <placeholders!($en)>::entry($zh),)*
+                $($($part: $part_table::ZH,)*)?
+            };
+            pub(crate) const EN: Self = Self {
+                $($name: <placeholders!($en)>::entry($en),)*
+                $($($part: $part_table::EN,)*)?
+            };
         }
     };
 }
@@ -35,16 +48,15 @@ pub mod pages;
 pub mod retry;
 pub mod rounds;
 pub mod scores;
+pub mod template;
 pub mod test_caveats;
 pub mod warnings;
 pub mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
 
 use roundhouse_core::run::{DataSet, ReportLanguage};
 use roundhouse_proto::KnownFault;
-use roundhouse_proto::amounts::plural;
 use roundhouse_proto::run::benchmark::{BenchmarkRules, DateWindow, PartOfProblems, ProtocolDeparture};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
 
@@ -59,6 +71,7 @@ use self::pages::PageTexts;
 use self::retry::RetryTexts;
 use self::rounds::RoundTexts;
 use self::scores::ScoreTexts;
+pub use self::template::{Template, fill};
 use self::test_caveats::TestCaveatTexts;
 use self::warnings::WarningTexts;
 use self::workers::WorkerTexts;
@@ -80,30 +93,6 @@ pub fn rule() -> String {
 /// The supported languages, each with its native name.
 pub(crate) const LANGUAGES: [(ReportLanguage, &str); 2] =
     [(ReportLanguage::En, "English"), (ReportLanguage::Zh, "中文")];
-
-/// Replaces each `{}` in the template with the next value. Braces inside a value are not interpreted.
-///
-/// `{s}` becomes a plural "s" if the preceding value calls for one, as in `{} slot{s}`.
-///
-/// # Panics
-/// A debug build panics if a value is missing. A release build keeps that `{}`, since a flawed message must not end a run.
-pub fn fill(template: &str, values: &[&dyn Display]) -> String {
-    debug_assert!(
-        template.matches("{}").count() <= values.len(),
-        "a value is missing for `{template}`"
-    );
-
-    let mut parts = template.split("{}");
-    let mut text = parts.next().unwrap_or_default().to_owned();
-
-    let mut values = values.iter();
-    for part in parts {
-        let value = values.next().map_or_else(|| "{}".to_owned(), ToString::to_string);
-        text.push_str(&value);
-        text.push_str(&part.replace("{s}", plural(&value, "", "s")));
-    }
-    text
-}
 
 /// Lists untrusted file names in one line. It names only the first few files of each directory.
 pub fn file_list(names: &BTreeSet<String>) -> String {

@@ -43,7 +43,8 @@ use serde::Serialize;
 use url::form_urlencoded::Serializer;
 
 use crate::output::retry::small_usd;
-use crate::sentences::{LANGUAGES, Texts, fill};
+use crate::sentences::template::fill_unchecked;
+use crate::sentences::{LANGUAGES, Texts};
 
 /// The style sheet.
 pub const STYLE: &str = include_str!("pages/templates/style.css");
@@ -251,7 +252,7 @@ fn add_filters(environment: &mut Environment<'static>) {
         up_to_minute.replace('T', " ")
     });
     environment.add_filter("fill", |template: &str, a: Value, b: Option<Value>| {
-        fill(template, &[&a, &b.unwrap_or_default()])
+        fill_unchecked(template, &[&a, &b.unwrap_or_default()])
     });
 
     environment.add_filter("name", name);

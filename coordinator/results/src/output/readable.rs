@@ -12,7 +12,7 @@ use crate::model::caveat::{Caveat, CaveatKind};
 use crate::model::scores::JudgeableCounts;
 use crate::model::subject::RunSubject;
 use crate::model::summary::{ProblemResult, SampleOutcome, SummaryDocument};
-use crate::sentences::{ReportTexts, Texts, fill, report_line, rule};
+use crate::sentences::{ReportTexts, Template, Texts, fill, report_line, rule};
 use crate::statistics::pass_at::shown;
 
 /// The file name of the text report.
@@ -249,10 +249,10 @@ impl ReportText {
         }
 
         self.fill_positive(texts.problems_joined, summary.problems_joined as u64);
-        self.fill_positive(
-            &format!("  - {}", texts.samples_uncopied),
-            summary.samples_uncopied as u64,
-        );
+        if summary.samples_uncopied > 0 {
+            let uncopied = fill(texts.samples_uncopied, &[&summary.samples_uncopied]);
+            self.line(&format!("  - {uncopied}"));
+        }
     }
 
     fn add_times(&mut self, summary: &SummaryDocument, words: &ReportTexts) {
@@ -390,7 +390,7 @@ impl ReportText {
     }
 
     /// Adds a line for `number`, unless it is 0.
-    fn fill_positive(&mut self, template: &str, number: u64) {
+    fn fill_positive(&mut self, template: Template<1>, number: u64) {
         if number > 0 {
             self.fill(template, &[&number]);
         }
@@ -406,7 +406,7 @@ impl ReportText {
         self.0.push('\n');
     }
 
-    fn fill(&mut self, template: &str, values: &[&dyn Display]) {
+    fn fill<const N: usize>(&mut self, template: Template<N>, values: &[&dyn Display; N]) {
         self.line(&fill(template, values));
     }
 }

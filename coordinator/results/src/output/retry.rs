@@ -14,7 +14,7 @@ use crate::model::caveat::{Caveat, CaveatKind};
 use crate::model::retry::{CostUnit, RetryPoint};
 use crate::model::summary::SummaryDocument;
 use crate::sentences::retry::RetryTexts;
-use crate::sentences::{Texts, fill};
+use crate::sentences::{Template, Texts, fill};
 use crate::statistics::pass_at::shown;
 use crate::statistics::retry::{CostPosition, EqualCostTest};
 
@@ -107,7 +107,7 @@ impl RetryTexts {
         lines
     }
 
-    fn point_line(&self, template: &str, point: &RetryPoint) -> String {
+    fn point_line(&self, template: Template<5>, point: &RetryPoint) -> String {
         let mut costs = vec![fill(self.samples, &[&format!("{:.2}", point.samples)])];
         costs.extend(self.amount(CostUnit::Tokens, point.cost.tokens));
         costs.extend(self.amount(CostUnit::Usd, point.cost.cost_usd));

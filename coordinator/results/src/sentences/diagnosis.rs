@@ -7,6 +7,7 @@ use roundhouse_proto::amounts::plural;
 use roundhouse_text::line::NAME_CHARS_MAX;
 use roundhouse_text::number::thousands;
 
+use super::Template;
 use super::failures::FailureTexts;
 use super::{fill, report_line};
 use crate::model::diagnosis::{Belief, Correctness, FinalPrograms, Repairs, SampleGroup, UntestedReason};
@@ -78,8 +79,12 @@ impl CountLine {
     }
 
     /// Appends `template`, with one count for each of its placeholders.
-    fn with_counts(mut self, template: &str, counts: &[(usize, Option<SampleGroup>)]) -> Self {
-        let mut parts = template.split("{}");
+    fn with_counts<const N: usize>(
+        mut self,
+        template: Template<N>,
+        counts: &[(usize, Option<SampleGroup>); N],
+    ) -> Self {
+        let mut parts = template.parts();
         self.pieces
             .push((parts.next().unwrap_or_default().to_owned(), None));
 
@@ -92,7 +97,7 @@ impl CountLine {
         self
     }
 
-    fn counting(template: &str, count: usize, group: SampleGroup) -> Self {
+    fn counting(template: Template<1>, count: usize, group: SampleGroup) -> Self {
         Self::default().with_counts(template, &[(count, Some(group))])
     }
 
@@ -172,7 +177,7 @@ impl DiagnosisTexts {
         &self,
         programs: &FinalPrograms,
         correctness: Correctness,
-        heading: &str,
+        heading: Template<2>,
     ) -> CountSection {
         let count = programs.total(correctness);
         let total = programs

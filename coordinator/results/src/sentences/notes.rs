@@ -54,13 +54,19 @@ impl NoteTexts {
         }
         for (form, template) in [
             (RemarkForm::RAISED_LIMIT, self.raised_limit),
-            (RemarkForm::EXCEEDED_LIMIT, self.exceeded_limit),
-            (RemarkForm::SECOND_LIMIT, self.second_limit),
             (RemarkForm::OUTGROWN_CONTEXT, self.outgrown_context),
             (RemarkForm::SMALL_CONTEXT, self.small_context),
         ] {
             if let Some(subject) = form.subject_of(english) {
                 return fill(template, &[&subject]);
+            }
+        }
+        for (form, text) in [
+            (RemarkForm::EXCEEDED_LIMIT, self.exceeded_limit),
+            (RemarkForm::SECOND_LIMIT, self.second_limit),
+        ] {
+            if form.subject_of(english).is_some() {
+                return text.to_owned();
             }
         }
         if let Some(models) = RemarkForm::ANSWERING_MODEL.subject_of(english)

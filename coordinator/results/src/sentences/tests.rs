@@ -57,18 +57,61 @@ fn beginning(sentence: &str) -> &str {
 
 #[test]
 fn fill_ignores_braces_in_values() {
-    assert_eq!(fill("[{}/{}] {}", &[&1, &2, &"{}{x}"]), "[1/2] {}{x}");
+    assert_eq!(
+        fill(Template::new("[{}/{}] {}"), &[&1, &2, &"{}{x}"]),
+        "[1/2] {}{x}"
+    );
 }
 
 #[test]
-#[cfg_attr(debug_assertions, should_panic(expected = "a value is missing"))]
-fn missing_value_is_noticed() {
-    assert_eq!(fill("{} of {}", &[&1]), "1 of {}");
+#[should_panic(expected = "the same number of placeholders")]
+fn other_number_of_placeholders_is_refused() {
+    Template::<1>::new("{} of {}");
+}
+
+/// Counts the arguments at the start of `text`, which follows an opening parenthesis.
+fn argument_count(text: &str) -> usize {
+    let mut depth = 0;
+    let mut count = 1;
+    for sign in text.chars() {
+        match sign {
+            ')' if depth == 0 => break,
+            ',' if depth == 0 => count += 1,
+            '(' => depth += 1,
+            ')' => depth -= 1,
+            _ => {}
+        }
+    }
+    count
+}
+
+#[test]
+fn pages_give_each_sentence_its_values() {
+    let sentences = serde_json::json!(EN.pages);
+    let templates = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/output/pages/templates");
+
+    let mut filled_count = 0;
+    for entry in std::fs::read_dir(templates).unwrap() {
+        let page = std::fs::read_to_string(entry.unwrap().path()).unwrap();
+        for reference in page.split(" t.").skip(1) {
+            let rest = reference.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+            let name = reference.trim_suffix(rest);
+            let values = rest.strip_prefix("|fill(").map_or(0, argument_count);
+
+            let sentence = sentences[name].as_str().expect(name);
+            assert_eq!(values, template::placeholder_count(sentence), "{name}");
+            filled_count += values.min(1);
+        }
+    }
+    assert!(filled_count > 30, "too few calls found: {filled_count}");
 }
 
 #[test]
 fn plural_ending_depends_on_preceding_count() {
-    assert_eq!(fill("{} slot{s}, {} core{s}", &[&1, &8]), "1 slot, 8 cores");
+    assert_eq!(
+        fill(Template::new("{} slot{s}, {} core{s}"), &[&1, &8]),
+        "1 slot, 8 cores"
+    );
 }
 
 #[test]
@@ -81,14 +124,13 @@ fn english_table_mirrors_chinese_table() {
         assert!(!en.is_empty() && !en.contains(is_chinese), "{name}: {en}");
         // A message that contains no Chinese needs no translation.
         assert_eq!(zh != en, zh.contains(is_chinese), "{name}: {en}");
-        assert_eq!(zh.matches("{}").count(), en.matches("{}").count(), "{name}: {en}");
         assert_eq!(beginning(zh), beginning(en), "{name}");
     }
     for (texts, name) in [(&ZH, "评估耗时"), (&EN, "Evaluation time")] {
         for sentence in [
-            texts.evaluation_time,
-            texts.compare_evaluation,
-            texts.notes.evaluation_time,
+            fill(texts.evaluation_time, &[&1]),
+            fill(texts.compare_evaluation, &[&1, &2]),
+            fill(texts.notes.evaluation_time, &[&1]),
         ] {
             assert!(sentence.contains(name), "{sentence}");
         }
@@ -113,11 +155,11 @@ fn common_notices_are_translated() {
 fn each_language_has_its_own_table() {
     assert_eq!(
         Texts::for_language(ReportLanguage::Zh).report.total_time,
-        "  - 总耗时: {} 秒"
+        Template::new("  - 总耗时: {} 秒")
     );
     assert_eq!(
         Texts::for_language(ReportLanguage::En).report.total_time,
-        "  - Total time: {} s"
+        Template::new("  - Total time: {} s")
     );
     assert_eq!(
         fields(Texts::for_language(ReportLanguage::default())),

@@ -11,7 +11,7 @@ use super::{Outcome, SamplingComparison};
 use crate::analysis::tried_methods::is_direct;
 use crate::caveats::Findings;
 use crate::model::caveat::{Caveat, CaveatKind, ComparedSide, Wording};
-use crate::sentences::{Texts, file_list, fill};
+use crate::sentences::{Template, Texts, file_list, fill};
 
 /// A longer value of a setting, such as a hash, is not shown.
 const VALUE_BYTES_MAX: usize = 60;
@@ -137,7 +137,7 @@ impl SamplingComparison {
     }
 
     fn find_in_samples(&self, side: ComparedSide, facts: SideFacts, found: &mut Findings) {
-        let mut add = |kind, count: usize, total: usize, template: fn(&Texts) -> &str| {
+        let mut add = |kind, count: usize, total: usize, template: fn(&Texts) -> Template<3>| {
             if count > 0 {
                 let text = |texts: &Texts| fill(template(texts), &[&side.name(texts), &count, &total]);
                 found.add(kind, text).side = Some(side);

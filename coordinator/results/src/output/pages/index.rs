@@ -15,7 +15,7 @@ use super::{PageContext, PageError, last_part, render, run, to_value};
 use crate::analysis::score_table::scored_run::LeftOutReason;
 use crate::analysis::score_table::{ScoreRow, ScoreTable};
 use crate::model::subject::RunSubject;
-use crate::sentences::{Texts, fill};
+use crate::sentences::{Template, Texts, fill};
 
 /// What a line of the page stands for.
 #[derive(Debug)]
@@ -267,7 +267,7 @@ fn describe_subjects(runs: &[&ListedRun], texts: &Texts) -> Vec<String> {
 }
 
 /// Returns the only name, or the number of different names in `template`.
-fn name_or_count<'n>(names: impl Iterator<Item = &'n str>, template: &str) -> Option<String> {
+fn name_or_count<'n>(names: impl Iterator<Item = &'n str>, template: Template<1>) -> Option<String> {
     let distinct: BTreeSet<&str> = names.filter(|name| !name.is_empty()).collect();
     match distinct.len() {
         0 | 1 => distinct.first().map(|name| (*name).to_owned()),

@@ -11,7 +11,7 @@ use crate::caveats::is_exploratory;
 use crate::model::stages::FIRST_STAGE;
 use crate::sentences::retry::RetryTexts;
 use crate::sentences::workers::drain_command;
-use crate::sentences::{file_list, fill, report_line};
+use crate::sentences::{Template, file_list, fill, report_line};
 
 /// How the suggested name of a confirming experiment begins.
 pub const FRESH_PREFIX: &str = "fresh-";
@@ -53,16 +53,21 @@ impl RetryTexts {
             .and_then(|caveat| caveat.reservation.as_ref());
         let clause = reservation.map(|clause| clause.line(lang)).unwrap_or_default();
         let rival = self.rival(comparison);
-        let template = match comparison.outcome {
-            Outcome::Better if reservation.is_some() => self.is_exploratory,
-            Outcome::Better => self.is_better,
-            Outcome::Worse if reservation.is_some() => self.is_doubtfully_worse,
-            Outcome::Worse => self.is_worse,
-            Outcome::NoDifferenceFound if comparison.test.too_few_problems => self.no_difference_on_few,
-            Outcome::NoDifferenceFound => self.no_difference,
+        let plain = |template| fill(template, &[&name, &rival]);
+        let reserved = |template| fill(template, &[&name, &rival, &clause]);
+
+        let sentence = match comparison.outcome {
+            Outcome::Better if reservation.is_some() => reserved(self.is_exploratory),
+            Outcome::Better => plain(self.is_better),
+            Outcome::Worse if reservation.is_some() => reserved(self.is_doubtfully_worse),
+            Outcome::Worse => plain(self.is_worse),
+            Outcome::NoDifferenceFound if comparison.test.too_few_problems => {
+                plain(self.no_difference_on_few)
+            }
+            Outcome::NoDifferenceFound => plain(self.no_difference),
             Outcome::CannotTell => return self.reason_lines(name, comparison),
         };
-        vec![fill(template, &[&name, &rival, &clause])]
+        vec![sentence]
     }
 
     /// Says what the method is compared with.
@@ -185,7 +190,7 @@ impl RetryTexts {
     }
 
     /// Returns the next step for a method that reads its own files, if those stand in the way.
-    fn step_without_files(&self, comparison: &SamplingComparison) -> Option<&'static str> {
+    fn step_without_files(&self, comparison: &SamplingComparison) -> Option<Template<2>> {
         if comparison.reasons.first() == Some(&Reason::UncountedAnswers) && !comparison.may_share_replies {
             Some(self.settle_without_files)
         } else if !is_exploratory(comparison.outcome, &comparison.caveats) {
