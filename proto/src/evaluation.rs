@@ -182,6 +182,20 @@ pub struct CheckerFeedback {
     /// Whether the score is a share of the test's points, from 0 to 1.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_share: bool,
+    /// Why the test may have passed wrongly. It stays in the worker, which counts it in the report's [`Audit`].
+    #[serde(skip)]
+    pub doubt: Option<CheckerDoubt>,
+}
+
+/// A reason to doubt that an accepted output was really checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+pub enum CheckerDoubt {
+    /// The checker might accept any output.
+    #[strum(to_string = "warning: the checker accepts an empty output too")]
+    EmptyAccepted,
+    /// The interactor wrote an output file that no checker read.
+    #[strum(to_string = "warning: the interactor wrote `output.txt`, and no checker read it")]
+    OutputUnchecked,
 }
 
 impl CheckerFeedback {
@@ -195,6 +209,7 @@ impl CheckerFeedback {
             message,
             score,
             is_share: false,
+            doubt: None,
         }))
     }
 
@@ -206,6 +221,7 @@ impl CheckerFeedback {
             message,
             score,
             is_share,
+            doubt: None,
         })
     }
 

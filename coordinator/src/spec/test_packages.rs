@@ -71,6 +71,7 @@ pub(crate) fn check(
     let executable = interpreter.executable.display();
     let mut errors = Vec::new();
     let mut remedies = Vec::new();
+    let mut has_explained_hiding = false;
     for absence in [ModuleAbsence::NotInstalled, ModuleAbsence::Hidden] {
         let names: Vec<&str> = missing
             .keys()
@@ -92,7 +93,10 @@ pub(crate) fn check(
             names.iter().partition(|name| test_packages.contains(**name));
         if !needed.is_empty() {
             errors.push(format!("{}, {why}", in_backticks(&needed)));
-            remedies.push(remedy.clone());
+            if !has_explained_hiding {
+                remedies.push(remedy.clone());
+            }
+            has_explained_hiding = may_be_hidden(&names);
         }
         if !optional.is_empty() {
             messages.warning(format!(
@@ -104,18 +108,16 @@ pub(crate) fn check(
         }
     }
 
-    // The remedy for packages that are not installed may already include the one for hidden packages.
-    if remedies
-        .first()
-        .is_some_and(|first| first.contains(HIDDEN_PACKAGE_HINT))
-    {
-        remedies.truncate(1);
-    }
     if !errors.is_empty() {
         let text = format!("the tests need {}", errors.join(", and "));
         anyhow::bail!(Diagnostic::new(text).with_hints(remedies));
     }
     Ok(())
+}
+
+/// Whether the sandbox would hide one of these modules once it is installed. The hint then says how to show it.
+fn may_be_hidden(modules: &[&str]) -> bool {
+    modules != ["pytest"] && !modules.iter().all(|name| USUAL_PACKAGES.contains(name))
 }
 
 /// Tells the user how to get modules that are not installed.
@@ -131,7 +133,7 @@ fn installation_hint(interpreter: &PythonInstallation, modules: &[&str]) -> Stri
     // No other command is suggested: a package of the module's name may belong to anyone, and a benchmark is untrusted.
     let install = "install the packages that provide these modules, whose names may differ, or choose another \
                    Python with `--python PATH`";
-    if modules.iter().all(|name| USUAL_PACKAGES.contains(name)) {
+    if !may_be_hidden(modules) {
         return install.to_owned();
     }
 

@@ -27,6 +27,7 @@ use roundhouse_proto::link::CpuLimits;
 use roundhouse_proto::package::PackageRules;
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{Digest, EvaluationReport, Failure, FailureClass, Isolation, Language, StartMode};
+use roundhouse_sandbox::SandboxError;
 use roundhouse_sandbox::{Containment, NetworkAccess, OvertimePolicy};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tracing::info;
@@ -576,15 +577,20 @@ fn toolchain_sandboxes(entry: &Path, toolchains: Vec<Toolchain>) -> Vec<Toolchai
 
 /// Replaces the error of a sandbox that did not start with one that names the cause, if that can be found.
 fn diagnose_start_failure(error: PoolError, interpreter: &Interpreter, python: &HostSandboxes) -> PoolError {
+    let lasting = match error {
+        PoolError::Sandbox { .. } => python.lasting_error(),
+        _ => return error,
+    };
+
     match error {
-        PoolError::Sandbox { reason, .. } if reason.contains(roundhouse_sandbox::CAPSET_STEP) => {
+        PoolError::Sandbox { reason, .. } if matches!(lasting, Some(SandboxError::NoCapset(_))) => {
             PoolError::NoCapset(reason)
         }
         PoolError::Sandbox { .. } if is_root_without_capabilities() => PoolError::CannotChangeUser,
         PoolError::Sandbox { reason, .. } if interpreter.network == NetworkAccess::OwnLoopback => {
             PoolError::NoLoopback(reason)
         }
-        PoolError::Sandbox { reason, .. } if python.is_refused() => {
+        PoolError::Sandbox { reason, .. } if lasting.is_some() => {
             let hints = HostSettings::detect(&interpreter.executable, &[]).namespace_hints();
             PoolError::Refused(isolation::refusal(reason).with_hints(hints))
         }

@@ -18,6 +18,9 @@ pub enum SandboxError {
     /// The host refused every method of creating a sandbox. Contains the refused steps and the reasons.
     #[error("the host refused a sandbox: {0}")]
     Refused(String),
+    /// Like [`Self::Refused`], if the host blocks `capset`, with which every program drops its capabilities.
+    #[error("the host refused a sandbox: {0}")]
+    NoCapset(String),
     /// The sandbox exited unexpectedly.
     #[error("the sandbox ended unexpectedly while {0}")]
     Died(&'static str),

@@ -58,8 +58,6 @@ use crate::sys;
 
 /// The value of the first command-line argument that marks a process as a sandbox.
 pub(crate) const SANDBOX_ARGUMENT: &str = "__cage";
-/// How a refusal names the step that fails if the host blocks `capset`.
-pub const CAPSET_STEP: &str = "drop capabilities with `capset`";
 
 /// If this process was started by a [`crate::Sandbox`], runs it as a sandbox and never returns. Otherwise returns
 /// immediately.
@@ -124,8 +122,8 @@ fn supervise() -> io::Result<()> {
 
     // Every program starts with this call, so a host that blocks it is refused here, and not for each program.
     let dropped = sys::in_child(|| sys::set_capabilities(CapabilitySet::empty()));
-    if let Err(reason) = dropped.step(CAPSET_STEP) {
-        return channel.send(&InitReply::Refused { reason }, &[]);
+    if let Err(reason) = dropped.step("drop capabilities with `capset`") {
+        return channel.send(&InitReply::NoCapset { reason }, &[]);
     }
 
     let mut cgroup = Cgroup::make(privileges::supervisor_identity(setup.attempt));

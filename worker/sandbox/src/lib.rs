@@ -61,7 +61,7 @@ mod sys;
 pub use containment::{Containment, ContainmentGrade, ContainmentLevel, SandboxLayer};
 pub use error::SandboxError;
 pub use host_scratch::{HostScratch, ScratchFlaw};
-pub use init::{CAPSET_STEP, cpu_quotas, enter_if_sandbox, is_root_without_other_users, memory_limit_bytes};
+pub use init::{cpu_quotas, enter_if_sandbox, is_root_without_other_users, memory_limit_bytes};
 pub use laps::LapTracker;
 pub use memfd::{reopen, seal};
 pub use overtime::OvertimePolicy;

@@ -100,6 +100,8 @@ pub(crate) enum InitReply {
     },
     /// The host refused this strategy for creating a sandbox.
     Refused { reason: String },
+    /// The host blocks `capset`.
+    NoCapset { reason: String },
     /// The file was loaded.
     Loaded,
     /// The file could not be loaded.

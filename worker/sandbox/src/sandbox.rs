@@ -198,21 +198,33 @@ impl Sandbox {
         config.validate()?;
 
         let mut refused = Vec::new();
+        let mut lacks_capset = false;
         for attempt in ATTEMPTS {
             let needs_root = matches!(attempt, SetupStrategy::Privileged | SetupStrategy::WithoutUsers);
             if needs_root && !is_root() {
                 continue;
             }
 
-            match Self::attempt(config, attempt, &refused) {
-                // Two strategies often fail at the same step, so deduplicate the reasons.
-                Err(SandboxError::Refused(reason)) if refused.contains(&reason) => {}
-                Err(SandboxError::Refused(reason)) => refused.push(reason),
+            let reason = match Self::attempt(config, attempt, &refused) {
+                Err(SandboxError::Refused(reason)) => reason,
+                Err(SandboxError::NoCapset(reason)) => {
+                    lacks_capset = true;
+                    reason
+                }
                 other => return other,
+            };
+            // Two strategies often fail at the same step, so deduplicate the reasons.
+            if !refused.contains(&reason) {
+                refused.push(reason);
             }
         }
 
-        Err(SandboxError::Refused(refused.join("; ")))
+        let reasons = refused.join("; ");
+        Err(if lacks_capset {
+            SandboxError::NoCapset(reasons)
+        } else {
+            SandboxError::Refused(reasons)
+        })
     }
 
     /// Creates a sandbox without namespaces, so that this weaker isolation level can be tested on any host.
@@ -508,6 +520,7 @@ impl Sandbox {
                 Ok(sandbox)
             }
             InitReply::Refused { reason } => Err(SandboxError::Refused(reason)),
+            InitReply::NoCapset { reason } => Err(SandboxError::NoCapset(reason)),
             other => Err(unexpected(STARTING, &other)),
         }
     }

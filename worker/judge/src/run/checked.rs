@@ -1,6 +1,7 @@
 //! Test cases that are judged by a checker, an interactor or a statement rule.
 
 use roundhouse_proto::checker::CheckerKind;
+use roundhouse_proto::evaluation::CheckerDoubt;
 use roundhouse_proto::{Case, CaseResult, CheckerFeedback, Clip, Verdict};
 use roundhouse_sandbox::{CrossedLimit, RunEnd};
 
@@ -9,7 +10,7 @@ use crate::output::comparator::OutputComparison;
 use crate::output::package;
 use crate::output::verdict::{OutputMatch, verdict_of};
 use crate::plan::step::{CompletedRun, RunStep};
-use crate::run::checker::{Checker, CheckerDecision, EMPTY_ACCEPTED, OUTPUT_UNCHECKED};
+use crate::run::checker::{Checker, CheckerDecision};
 use crate::run::interaction::InteractionParticipant;
 use crate::sandboxes::gate::EntryMode;
 use crate::sandboxes::runner::{ProgramText, RunError, unjudged};
@@ -67,7 +68,7 @@ impl JudgeTask<'_> {
         }
 
         match checker.check(sandboxes, case, b"") {
-            Ok((OutputMatch::Agrees, _)) => Ok(accept_with_warning(EMPTY_ACCEPTED)),
+            Ok((OutputMatch::Agrees, _)) => Ok(accept_with_doubt(CheckerDoubt::EmptyAccepted)),
             // If the checker crashes on the empty output, that counts as a rejection.
             Ok(_) | Err(RunError::Unjudged(_)) => Ok(decision),
             Err(error) => Err(error),
@@ -133,7 +134,9 @@ impl JudgeTask<'_> {
                 (OutputMatch::Agrees, _) if self.work.comparator.is_checked_interactor() => {
                     self.check(sandboxes, step.case, case, end, written)?
                 }
-                (OutputMatch::Agrees, _) if !is_blank(written) => accept_with_warning(OUTPUT_UNCHECKED),
+                (OutputMatch::Agrees, _) if !is_blank(written) => {
+                    accept_with_doubt(CheckerDoubt::OutputUnchecked)
+                }
                 decision => decision,
             }
         };
@@ -157,11 +160,13 @@ impl JudgeTask<'_> {
 }
 
 /// Accepts an output with a warning.
-fn accept_with_warning(warning: &str) -> CheckerDecision {
-    (
-        OutputMatch::Agrees,
-        CheckerFeedback::new(warning.to_owned(), None),
-    )
+fn accept_with_doubt(doubt: CheckerDoubt) -> CheckerDecision {
+    let feedback = CheckerFeedback {
+        message: doubt.to_string(),
+        doubt: Some(doubt),
+        ..CheckerFeedback::default()
+    };
+    (OutputMatch::Agrees, Some(Box::new(feedback)))
 }
 
 fn is_blank(text: &[u8]) -> bool {

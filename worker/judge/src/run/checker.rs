@@ -13,6 +13,7 @@ use std::os::fd::AsFd as _;
 use std::sync::Arc;
 
 use roundhouse_proto::checker::{CheckerKind, PARTIAL_SCORE_EXIT_MIN, parts};
+use roundhouse_proto::evaluation::CheckerDoubt;
 use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{Case, CheckerFeedback, Comparator, Digest, EvaluationReport, Limits, Verdict};
 use roundhouse_sandbox::{
@@ -46,12 +47,6 @@ pub(super) const TESTLIB_POINTS: i32 = 7;
 
 /// A checker's command-line arguments. Each is the name of a file in the checker's working directory.
 pub(crate) const FILES: [&str; 3] = ["input.txt", "output.txt", "expected.txt"];
-
-/// The warning attached to a passed test if its checker might accept any output.
-pub(crate) const EMPTY_ACCEPTED: &str = "warning: the checker accepts an empty output too";
-/// The warning attached to a passed test if the interactor wrote an output file that no checker read.
-pub(crate) const OUTPUT_UNCHECKED: &str =
-    "warning: the interactor wrote `output.txt`, and no checker read it";
 
 /// A checker's decision about an output, with optional feedback.
 pub(crate) type CheckerDecision = (OutputMatch, Option<Box<CheckerFeedback>>);
@@ -350,19 +345,19 @@ pub(super) fn partial_score(end: &RunEnd) -> Option<String> {
     }
 }
 
-/// Records in the report's audit whether any test passed with the warning `EMPTY_ACCEPTED` or `OUTPUT_UNCHECKED`.
+/// Records in the report's audit whether any test passed with a [`CheckerDoubt`].
 pub fn record_checker_warnings(report: &mut EvaluationReport) {
-    let has_warning = |warning: &str| {
+    let has_doubt = |doubt| {
         report
             .cases
             .iter()
             .filter(|case| case.verdict == Verdict::Accepted)
             .filter_map(|case| case.assessment.as_ref())
-            .any(|assessment| assessment.message == warning)
+            .any(|assessment| assessment.doubt == Some(doubt))
     };
 
-    report.audit.empty_accepted = u32::from(has_warning(EMPTY_ACCEPTED));
-    report.audit.output_unchecked = u32::from(has_warning(OUTPUT_UNCHECKED));
+    report.audit.empty_accepted = u32::from(has_doubt(CheckerDoubt::EmptyAccepted));
+    report.audit.output_unchecked = u32::from(has_doubt(CheckerDoubt::OutputUnchecked));
 }
 
 fn limits() -> RunLimits {

@@ -180,10 +180,12 @@ pub(crate) enum SandboxKind {
 }
 
 impl HostSandboxes {
-    /// Tries again after a failed start, and returns whether that fails too. A timeout shows only that the host is busy.
-    pub(crate) fn is_refused(&self) -> bool {
+    /// Tries again after a failed start, and returns the error if that fails too. A timeout is left out, since it shows
+    /// only that the host is busy.
+    pub(crate) fn lasting_error(&self) -> Option<SandboxError> {
         let (config, _) = self.config(None, None);
-        Sandbox::start(&config).is_err_and(|error| !matches!(error, SandboxError::TimedOut(..)))
+        let error = Sandbox::start(&config).err();
+        error.filter(|error| !matches!(error, SandboxError::TimedOut(..)))
     }
 
     /// Returns the sandbox configuration, and the file name under which programs are loaded.
