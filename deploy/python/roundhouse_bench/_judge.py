@@ -183,6 +183,7 @@ class Judge(ServiceClient):
             try:
                 return self._judge(row, answer, cancelled)
             except JudgeError as error:
+                error._index = index
                 if is_batch:
                     error.args = (f"answer at index {index}: {error}",)
                 if return_errors:

@@ -14,6 +14,7 @@ import time
 import warnings
 import weakref
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Callable
 
@@ -109,8 +110,8 @@ class Service:
                     self._abandon(endpoint)
             else:
                 cause = _message_of(status, content)
-            if not is_transient(status):
-                raise InvalidRequestError(cause)
+                if not is_transient(status):
+                    raise _refusal(cause, content)
             failures += status not in (429, 504)
             if failures == ATTEMPTS_MAX:
                 raise InfrastructureError(f"the judge at {endpoint.url} failed {failures} times: {cause}")
@@ -141,7 +142,7 @@ class Service:
             elif status in REFUSALS:
                 refused.add(host)
             elif not is_transient(status):
-                raise InvalidRequestError(cause)
+                raise _refusal(cause, content)
             tries[host] += 1
             candidates = usable(self._hosts)
             if status not in (429, 504):
@@ -200,6 +201,13 @@ def _message_of(status: int, content: bytes) -> str:
         return str(json.loads(content)["detail"])
     except (ValueError, KeyError, TypeError):
         return f"status {status}: {content[:200]!r}"
+
+
+def _refusal(message: str, content: bytes) -> InvalidRequestError:
+    error = InvalidRequestError(message)
+    with suppress(ValueError, KeyError, TypeError):
+        error._field = json.loads(content)["field"]
+    return error
 
 
 def _after_fork() -> None:

@@ -28,8 +28,6 @@ _VERL_ARGUMENTS = {"reward_model_tokenizer", "reward_router_address"}
 _JUDGE_SETTINGS = {"url", "slots", "python", "flags", "timeout"}
 # A mark that opens reasoning, at the end of a prompt. The judge knows what closes it.
 _OPENING_MARK = re.compile(r"(<(seed:|mm:|ernie:|longcat_|ifm\|)?think(ing|:opensource)?>|<thought>|<reasoning>|◁think▷)\s*$")
-# The error of a service about an option, and not about a row or an answer.
-_OPTION_ERROR = re.compile(r"^(answer at index \d+: )?(the body has the unknown field|field `(?!row`|answer`))")
 _JOINED = (
     "these tests are joined with the program, which can forge their result\n"
     "hint: remove such rows with `coordinator dataset verify --for-training`, or pass `allow_joined=True`"
@@ -177,13 +175,12 @@ class CodeReward:
         try:
             outcomes = judge.judge_many(requests, return_errors=returns_errors, **options)
         except InvalidRequestError as error:
-            at = re.match(r"answer at index (\d+)", str(error))
-            if len(tests) and not _OPTION_ERROR.match(str(error)):
-                batch.name_row(error, tests[int(at[1]) if at else 0])
+            if len(tests) and not _is_about_option(error):
+                batch.name_row(error, tests[error._index])
             raise
         # A mistake in the options would give every answer the reward of an error.
         for outcome in outcomes:
-            if isinstance(outcome, InvalidRequestError) and _OPTION_ERROR.match(str(outcome)):
+            if isinstance(outcome, InvalidRequestError) and _is_about_option(outcome):
                 raise outcome
         return [errors.get(index, outcome) for index, outcome in enumerate(outcomes)]
 
@@ -269,6 +266,11 @@ def compute_score_batch(
         settings["judge"] = Judge(**of_judge)
     reward = CodeReward(**settings)
     return (reward.score_with_metrics if metrics else reward.score)(solution_strs, ground_truths)
+
+
+def _is_about_option(error: InvalidRequestError) -> bool:
+    """Whether the service has refused an option, and not a row or an answer."""
+    return error._field not in (None, "row", "answer")
 
 
 def _cell(value: Any) -> Any:

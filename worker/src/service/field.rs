@@ -128,9 +128,12 @@ impl RequestField {
 
     /// Builds an error that consists of the field's path followed by `why`.
     pub(super) fn refuse(&self, why: &str) -> ServiceRefusal {
-        ServiceRefusal::Invalid(match self.path.as_str() {
-            "" => format!("the body {why}"),
-            path => format!("field `{path}` {why}"),
-        })
+        match self.path.as_str() {
+            "" => ServiceRefusal::Invalid(format!("the body {why}")),
+            path => ServiceRefusal::Field {
+                path: path.to_owned(),
+                message: format!("field `{path}` {why}"),
+            },
+        }
     }
 }

@@ -39,6 +39,10 @@ pub(super) enum ServiceRefusal {
     Incomplete,
     #[error("{0}")]
     Invalid(String),
+    /// Like [`Self::Invalid`], if one field is wrong or unknown.
+    #[error("{message}")]
+    #[strum(serialize = "invalid")]
+    Field { path: String, message: String },
     #[error("the service does not have this `row_id`; send the row to `/rows` again")]
     RowGone,
     #[error("the queue is full; send the request again later")]
@@ -65,7 +69,7 @@ impl ServiceRefusal {
             Self::ContentType => (StatusCode::UNSUPPORTED_MEDIA_TYPE, None),
             Self::TooLong(_) | Self::Unpacked(_) => (StatusCode::PAYLOAD_TOO_LARGE, None),
             Self::Incomplete => (StatusCode::REQUEST_TIMEOUT, None),
-            Self::Invalid(_) => (StatusCode::UNPROCESSABLE_ENTITY, None),
+            Self::Invalid(_) | Self::Field { .. } => (StatusCode::UNPROCESSABLE_ENTITY, None),
             Self::RowGone => (StatusCode::GONE, None),
             // 503 would be the conventional status, but the verl training framework retries only after a 504.
             Self::Full | Self::Waited | Self::Stopping => {
@@ -74,7 +78,10 @@ impl ServiceRefusal {
             Self::NotJudged(_) => (StatusCode::INTERNAL_SERVER_ERROR, None),
         };
 
-        let json = serde_json::json!({"detail": self.to_string()});
+        let mut json = serde_json::json!({"detail": self.to_string()});
+        if let Self::Field { path, .. } = self {
+            json["field"] = path.as_str().into();
+        }
         let mut response = json_response(status, json.to_string().into());
 
         let headers = response.headers_mut();

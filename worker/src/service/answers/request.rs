@@ -6,6 +6,7 @@ use roundhouse_dataset::judging::JudgingChoices;
 use roundhouse_dataset::sent::RowOptions;
 use roundhouse_dataset::{Benchmark, RowPurpose};
 use roundhouse_proto::{Comparator, Digest, FinishReason, Language, Tier};
+use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_text::quote::quoted;
 use serde_json::Value;
 use strum::VariantArray;
@@ -127,11 +128,17 @@ pub(super) fn check_fields(request: &RequestField, allowed: &[&[&str]]) -> Resul
         .flat_map(serde_json::Map::keys);
 
     match names.find(|name| !allowed.contains(&name.as_str())) {
-        Some(unknown) => Err(request.refuse(&format!(
-            "has the unknown field {}; expected some of `{}`",
-            quoted(unknown),
-            allowed.join("`, `")
-        ))),
+        Some(unknown) => {
+            let why = format!(
+                "has the unknown field {}; expected some of `{}`",
+                quoted(unknown),
+                allowed.join("`, `")
+            );
+            Err(ServiceRefusal::Field {
+                path: one_line(unknown, NAME_CHARS_MAX),
+                message: request.refuse(&why).to_string(),
+            })
+        }
         None => Ok(()),
     }
 }
