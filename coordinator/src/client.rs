@@ -32,12 +32,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use roundhouse_core::record::CancelCause;
-use roundhouse_core::runs::error_cause::RetryScope;
-use roundhouse_proto::RunId;
+use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
 use roundhouse_proto::protocol::{self, CallerKind, PeerRelease};
 use roundhouse_proto::wire::{WireError, v1};
+use roundhouse_proto::{CancelCause, RunId};
 use roundhouse_runtime::CoordinatorAccess;
 pub use roundhouse_runtime::access::AccessOptions;
 use roundhouse_runtime::access::{AccessError, AuthenticatedChannel, refusal};
@@ -363,7 +362,7 @@ impl CoordinatorConnection {
         let request = v1::CancelRequest {
             run: run.into(),
             reason: reason.to_owned(),
-            is_for_edit: Some(cause.to_wire()),
+            cause: v1::CancelCause::from(cause).into(),
         };
         Ok(self.call(ControlPlaneClient::cancel, request).await?.try_into()?)
     }

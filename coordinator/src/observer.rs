@@ -11,6 +11,7 @@ use roundhouse_proto::RunId;
 use roundhouse_runtime::log::{Message, MessageKind};
 use roundhouse_server::CoordinatorServer;
 use roundhouse_server::driver::DriverHandle;
+use roundhouse_server::failure_watch::EarlyFailures;
 use roundhouse_server::failure_watch::FailureWarnings;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{Instant, sleep_until};
@@ -45,7 +46,7 @@ pub(crate) trait ServerObserver {
     /// Handles Ctrl-C or SIGTERM. If the loop continues, a new query starts immediately.
     fn on_signal(&mut self) -> Option<Self::RunEnd>;
     /// Prints the warning that unusually many of a run's samples have failed early.
-    fn on_failure_warning(&mut self, run: RunId, warning: &str);
+    fn on_failure_warning(&mut self, run: RunId, warning: &EarlyFailures);
     /// Returns the name to use for a run in messages.
     fn subject(&self, run: RunId) -> String;
     /// Prints a line to stderr.

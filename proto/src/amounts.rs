@@ -56,6 +56,28 @@ pub fn plural<T>(count: impl Display, one: T, other: T) -> T {
     if count.to_string() == "1" { one } else { other }
 }
 
+/// Formats a number with thousands separators, such as `1,234,567`.
+pub fn thousands(number: u64) -> String {
+    let digits = number.to_string();
+    let mut grouped = String::with_capacity(digits.len() * 4 / 3);
+    for (place, digit) in digits.chars().enumerate() {
+        if place > 0 && (digits.len() - place).is_multiple_of(3) {
+            grouped.push(',');
+        }
+        grouped.push(digit);
+    }
+    grouped
+}
+
+/// Formats an estimate of tokens: `950 tokens`, `12 thousand tokens`, `1.5 million tokens`.
+pub fn rounded_tokens(tokens: f64) -> String {
+    match tokens {
+        0.0..1e3 => format!("{tokens:.0} tokens"),
+        1e3..1e6 => format!("{:.0} thousand tokens", tokens / 1e3),
+        _ => format!("{:.1} million tokens", tokens / 1e6),
+    }
+}
+
 /// Formats dollars: `$12.50`, `$0.0330`. A tiny amount gets enough decimals to differ from zero: `$0.00002`.
 pub fn usd(dollars: f64) -> String {
     let decimals = if dollars >= 1.0 {

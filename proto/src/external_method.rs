@@ -8,11 +8,6 @@ use serde_json::Value;
 use crate::digest::{Digest, Payload};
 use crate::session::SessionEvent;
 
-/// The line before the log, in the report of a method's last round.
-pub const LOG_HEADING: &str = "The method's standard error:\n";
-/// What that report has instead if there is no log.
-pub const EMPTY_LOG: &str = "The method wrote nothing to standard error.";
-
 /// The identity of an external method. It contains no path, because only a worker's operator decides what that worker
 /// executes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -70,9 +65,6 @@ impl ExternalMethod {
     pub const STEPS_MAX: u32 = 1_000;
     /// The maximum length of [`Self::arguments_json`], in bytes.
     pub const ARGUMENTS_BYTES_MAX: usize = 16 << 10;
-    /// The note on a sample whose executable printed more than its answer. Reports count it, so its wording is fixed.
-    pub const SEVERAL_PROGRAMS: &str = "the method's standard output holds several programs, so a draft may be judged; \
-                                        print only the answer there, or make the method a function";
 
     /// Returns the arguments as a JSON object, or an empty text if there are none.
     pub fn arguments_json(&self) -> String {

@@ -47,9 +47,6 @@ impl ExtractionVersion {
     pub const SEVENTH: Self = Self(7);
     /// The version of new experiments, and of new runs outside an experiment.
     pub const CURRENT: Self = Self(8);
-    /// The note that releases up to 0.9 stored for a sample whose worker lacked the run's version. Reports count it.
-    pub const OLDER_NOTE: &str =
-        "the worker is of an older release, and has extracted the program by its own rules";
 }
 
 impl Default for ExtractionVersion {

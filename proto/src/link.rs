@@ -9,6 +9,7 @@ mod calls;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api_format::ApiFormat;
+use crate::causes::KeyRefusal;
 use crate::check::{CheckAnswer, CheckQuestion};
 use crate::digest::{Digest, Payload};
 use crate::evaluation::{Audit, Isolation};
@@ -80,7 +81,7 @@ pub struct EndpointOffer {
     pub name: String,
     /// Why the worker stopped using the endpoint, for example because its key was rejected. `None` while the endpoint
     /// is usable.
-    pub unusable: Option<String>,
+    pub unusable: Option<KeyRefusal>,
     /// A hash that is equal among the workers that call the same server. `None` in what clients see.
     pub server: Option<u64>,
     /// For a server of `--serve`, a hash of its command and checkpoint. For another server on the loopback, a hash of its
@@ -234,8 +235,8 @@ pub enum WorkerMsg {
     EndpointUnusable {
         /// Name of the endpoint.
         endpoint: String,
-        /// The endpoint's error message.
-        reason: String,
+        /// Why the endpoint refuses the worker's key.
+        refusal: KeyRefusal,
     },
     /// A session requests a permit for a model call. The coordinator replies with [`CoordMsg::CallAllowed`] or
     /// [`CoordMsg::CallRefused`], unless the call has already begun.

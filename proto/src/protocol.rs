@@ -11,7 +11,7 @@ use crate::release;
 ///
 /// Raise it for every release, and in between whenever the schema, a run's specification or the current version of the
 /// extraction changes. The name of a release cannot take its place, because one name covers many commits.
-pub const PROTOCOL: u64 = 6;
+pub const PROTOCOL: u64 = 7;
 
 /// The upgrade step for a coordinator that is older than a worker or client.
 pub const COORDINATOR_UPGRADE: &str = "upgrade the coordinator: with the old programs, drain the generation workers and make \

@@ -14,6 +14,7 @@ use crate::is_default;
 use crate::language::Language;
 use crate::limits::Limits;
 use crate::names::UnknownName;
+use crate::remark::Remark;
 
 /// The role that the model plays in a call.
 #[derive(
@@ -390,7 +391,7 @@ impl SessionSettings {
 
     /// Returns the notes of an event that concern the run as a whole. The notes on a built-in method's outcome concern
     /// only its problem.
-    pub fn remarks_of<'e>(&self, event: &'e SessionEvent) -> &'e [String] {
+    pub fn remarks_of<'e>(&self, event: &'e SessionEvent) -> &'e [Remark] {
         match event {
             SessionEvent::Said { remarks, .. } => remarks,
             SessionEvent::Finished(outcome) if self.external.is_some() => &outcome.notes,
@@ -463,7 +464,7 @@ pub struct GenerationOutcome {
     /// The code snippets, such as `import sys`, that are added to the program before it runs, in the order added.
     pub patched: Vec<String>,
     /// Notes on invalid responses and how each was handled, such as `empty plan: asked again`.
-    pub notes: Vec<String>,
+    pub notes: Vec<Remark>,
     /// If the session's last call got no response, the number of attempts at that call that may have been billed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unaccounted: u32,
@@ -497,9 +498,9 @@ pub enum SessionEvent {
         usage: Option<Usage>,
         /// Duration of the call, in milliseconds.
         duration_ms: u64,
-        /// Anything unusual about the call, such as `temperature is left out: the endpoint does not support it`.
+        /// Anything unusual about the call, such as a parameter that the endpoint does not support.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        remarks: Vec<String>,
+        remarks: Vec<Remark>,
         /// The number of attempts at this call that failed without reporting token usage but may have been billed.
         #[serde(default, skip_serializing_if = "is_default")]
         unaccounted: u32,

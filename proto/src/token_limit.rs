@@ -6,13 +6,10 @@
 
 use serde_json::{Map, Value};
 
-use crate::{REASONING_MAX_TOKENS, RemarkForm, RepeatRules, SessionEvent, SessionSettings};
+use crate::{REASONING_MAX_TOKENS, Remark, RepeatRules, SessionEvent, SessionSettings};
 
 /// The limit that a new run gives to a model that reasons. Runs store it, so it can change.
 pub const LONG_REASONING_MAX_TOKENS: u32 = 131_072;
-
-/// How a worker's reason for a refused key begins if a lower limit may help.
-pub const LIMIT_BEYOND_CREDIT: &str = "the account's credit does not cover a call's limit";
 
 /// The names that the APIs have for the limit.
 const PARAMETER_NAMES: [&str; 3] = ["max_tokens", "max_completion_tokens", "max_output_tokens"];
@@ -36,13 +33,13 @@ impl SessionSettings {
 impl SessionEvent {
     /// Whether this is a cut-off answer that made the run raise its limit. It is billed, but no method ever sees it.
     pub fn has_raised_limit(&self) -> bool {
-        matches!(self, Self::Said { remarks, .. } if RemarkForm::RAISED_LIMIT.is_among(remarks))
+        matches!(self, Self::Said { remarks, .. } if remarks.iter().any(Remark::is_raised_limit))
     }
 
     /// Returns the output tokens of this answer, if it has exceeded its limit.
     pub fn overlong_answer_tokens(&self) -> Option<u64> {
         match self {
-            Self::Said { remarks, usage, .. } if RemarkForm::EXCEEDED_LIMIT.is_among(remarks) => {
+            Self::Said { remarks, usage, .. } if remarks.contains(&Remark::ExceededLimit) => {
                 usage.map(|usage| usage.output)
             }
             _ => None,

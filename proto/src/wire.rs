@@ -14,6 +14,7 @@ mod tables;
 
 mod bounds;
 mod case_stream;
+mod causes;
 mod check;
 mod completion;
 mod evaluation;
@@ -23,6 +24,7 @@ mod languages;
 mod link;
 mod problem;
 mod recording;
+mod remarks;
 mod session;
 mod work;
 

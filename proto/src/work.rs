@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use strum::{AsRefStr, Display, EnumString, IntoStaticStr, VariantArray};
 
+use crate::causes::{CrashKind, ErrorCause};
 use crate::comparator::Comparator;
 use crate::completion::CompletionPrompt;
 use crate::digest::{Digest, Payload};
@@ -12,6 +13,7 @@ use crate::ids::JobId;
 use crate::language::Language;
 use crate::limits::Limits;
 use crate::names::UnknownName;
+use crate::old_sentences;
 use crate::problem::Tier;
 use crate::run::ProblemParts;
 use crate::run::judging::CaseRules;
@@ -323,19 +325,68 @@ pub enum FailureClass {
 
 /// An infrastructure error. It never counts as a verdict on a program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(from = "StoredFailure")]
 #[error("{message}")]
 pub struct Failure {
     /// The kind of error.
     pub class: FailureClass,
     /// The error message, in lowercase and without a full stop.
     pub message: String,
+    /// Whether the method, the request or the infrastructure is at fault.
+    pub cause: ErrorCause,
+    /// Set for a crash that needs advice of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub crash: Option<CrashKind>,
+}
+
+/// A failure in the store or in a summary. Releases up to 0.9 stored no cause.
+#[derive(Deserialize)]
+struct StoredFailure {
+    class: FailureClass,
+    message: String,
+    cause: Option<ErrorCause>,
+    crash: Option<CrashKind>,
+}
+
+impl From<StoredFailure> for Failure {
+    fn from(stored: StoredFailure) -> Self {
+        match stored.cause {
+            Some(cause) => Self {
+                class: stored.class,
+                message: stored.message,
+                cause,
+                crash: stored.crash,
+            },
+            None => old_sentences::failure(stored.class, stored.message),
+        }
+    }
 }
 
 impl Failure {
-    /// Creates an error of the given class.
+    /// Creates an error of the given class, with the cause [`ErrorCause::Loss`].
     pub fn new(class: FailureClass, message: impl Into<String>) -> Self {
-        let message = message.into();
-        Self { class, message }
+        Self {
+            class,
+            message: message.into(),
+            cause: ErrorCause::Loss,
+            crash: None,
+        }
+    }
+
+    /// Sets the cause.
+    #[must_use]
+    pub fn with_cause(self, cause: ErrorCause) -> Self {
+        Self { cause, ..self }
+    }
+
+    /// Blames the failure on the run's external method.
+    #[must_use]
+    pub fn into_crash(self, kind: Option<CrashKind>) -> Self {
+        Self {
+            cause: ErrorCause::Crash,
+            crash: kind,
+            ..self
+        }
     }
 
     /// Whether another attempt may succeed.

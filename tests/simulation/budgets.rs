@@ -12,8 +12,8 @@ use roundhouse_core::{
 };
 use roundhouse_proto::link::{CallEnd, CallWanted, CoordMsg, EndpointOffer, WorkerMsg};
 use roundhouse_proto::{
-    FinishReason, GenerationOutcome, JobId, LeaseId, Payload, Role, RunId, SessionEvent, Speaker, StopReason,
-    Usage,
+    CancelCause, FinishReason, GenerationOutcome, JobId, LeaseId, Payload, Role, RunId, SessionEvent,
+    Speaker, StopReason, Usage,
 };
 use roundhouse_tests::rng::SeededRng;
 use roundhouse_tests::sweep::sample_or_whole;
@@ -98,7 +98,7 @@ fn retried_run_gets_the_raised_budget() {
     lab.handle(Event::CancelRequested {
         run,
         reason: String::new(),
-        cause: None,
+        cause: CancelCause::Other,
     });
     lab.submit(OwnerKind::Personal, |spec| spec.calls.budget = tokens(1_000));
 
@@ -207,7 +207,7 @@ impl Lab {
                 self.handle(Event::CancelRequested {
                     run,
                     reason: String::new(),
-                    cause: None,
+                    cause: CancelCause::Other,
                 });
                 self.handle(Event::DeleteRequested { run });
             }

@@ -255,8 +255,5 @@ pub(crate) fn tests_job(session: &JobId, round: u32) -> JobId {
 }
 
 pub(crate) fn failure(class: FailureClass, message: &str) -> Failure {
-    Failure {
-        class,
-        message: message.to_owned(),
-    }
+    Failure::new(class, message.to_owned())
 }

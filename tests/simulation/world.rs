@@ -359,7 +359,7 @@ impl World {
             ProgressEvent::Judged { index } => *self.judged.entry((run, *index)).or_default() += 1,
             ProgressEvent::Retried { .. } => self.retried_n += 1,
             ProgressEvent::Notice(notice) => {
-                self.cut_off_n += usize::from(notice.contains("was disconnected"));
+                self.cut_off_n += usize::from(notice.to_string().contains("was disconnected"));
             }
             ProgressEvent::GenerationStarted { .. }
             | ProgressEvent::GenerationEnded { .. }

@@ -12,8 +12,8 @@ use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary
 use roundhouse_proto::problem::problem_name;
 use roundhouse_proto::{
     Case, CaseResult, Clip, Digest, EvaluationReport, EvaluationSettings, Failure, FailureClass,
-    FinishReason, GenerationOutcome, Isolation, Payload, ProblemSpec, RunId, SessionEvent, SessionSettings,
-    Speaker, StopReason, TaskType, TestSet, Tier, Usage, Verdict,
+    FinishReason, GenerationOutcome, Isolation, Payload, ProblemSpec, Remark, RunId, SessionEvent,
+    SessionSettings, Speaker, StopReason, TaskType, TestSet, Tier, Usage, Verdict,
 };
 
 use uuid::Uuid;
@@ -168,16 +168,16 @@ impl Fixture {
             program: None,
             stop_reason: StopReason::NoCode,
             patched: Vec::new(),
-            notes: vec!["no program: asked again\r\nimport os".to_owned()],
+            notes: vec![Remark::other("no program: asked again\r\nimport os")],
             unaccounted: 0,
         };
         let no_program = ProblemOutcome::NoProgram(StopReason::NoCode);
         fixture.add(3, no_program, Vec::new(), Some(nothing));
 
-        let failure = Failure {
-            class: FailureClass::Model,
-            message: "model unreachable: Pass@1 \x1b[31m总耗时\n# coding: utf-7\nimport os".to_owned(),
-        };
+        let failure = Failure::new(
+            FailureClass::Model,
+            "model unreachable: Pass@1 \x1b[31m总耗时\n# coding: utf-7\nimport os",
+        );
         fixture.add(4, ProblemOutcome::Error(failure), Vec::new(), None);
 
         let no_tests = ProblemOutcome::Judged {
@@ -187,9 +187,7 @@ impl Fixture {
         };
         fixture.add(5, no_tests, Vec::new(), generated("print(5)\n"));
         fixture.add(6, ProblemOutcome::Open, Vec::new(), None);
-        fixture.run.status = RunState::Incomplete {
-            reason: "1 error, 1 open".to_owned(),
-        };
+        fixture.run.status = RunState::incomplete("1 error, 1 open");
         fixture.run.times = RunTimes {
             total_ms: 12_344,
             generation_ms: 10_006,

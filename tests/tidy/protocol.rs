@@ -7,10 +7,16 @@ use roundhouse_proto::{Digest, ExtractionVersion};
 use roundhouse_tests::{entries, workspace};
 
 /// Each protocol number with the [`digest_of_contract`] that it stands for. Add lines, and never change one.
-const PROTOCOLS: [(u64, &str); 1] = [(
-    6,
-    "8eaf5a77b33deab22485c7521658262030a48b25d3ca240e7d1360d9976b8cde",
-)];
+const PROTOCOLS: [(u64, &str); 2] = [
+    (
+        6,
+        "8eaf5a77b33deab22485c7521658262030a48b25d3ca240e7d1360d9976b8cde",
+    ),
+    (
+        7,
+        "3950eecaac8bd0e73c493adc05d0a94fc43080198a17fc283f39973dcf0515a3",
+    ),
+];
 
 /// Returns the words of a schema file, without its comments.
 fn definitions_in(schema: &str) -> Vec<&str> {

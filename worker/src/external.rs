@@ -42,7 +42,6 @@ mod traced;
 pub(crate) use attempt::MethodAttempt;
 pub(crate) use earlier::ReusingModel;
 pub use earlier::{EarlierReplies, EarlierSession};
-pub use function::{DEBUGGER_QUIT, NO_DEBUGGER};
 pub(crate) use host::MethodHost;
 pub use installed::{InstalledMethod, MethodFileError, split_function};
 pub use launch::WITHHELD_VARIABLE;

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use roundhouse_proto::link::{EndpointOffer, Hello, JobGrant, WorkerMsg};
-use roundhouse_proto::{ApiFormat, Failure, LeaseId, Payload, Role};
+use roundhouse_proto::{ApiFormat, Failure, KeyRefusal, LeaseId, Payload, Role};
 use tokio::sync::watch;
 
 use crate::outbox::{Outbox, OutboxMessage};
@@ -277,8 +277,8 @@ impl Link {
             hello.methods.clone_from(methods);
         }
         for EndpointOffer { name, unusable, .. } in &mut hello.endpoints {
-            if let Some(reason) = table.unusable.get(name) {
-                *unusable = Some(reason.clone());
+            if let Some(refusal) = table.unusable.get(name) {
+                *unusable = Some(refusal.clone());
             }
         }
         hello
@@ -286,11 +286,11 @@ impl Link {
 
     /// Reports that an endpoint is disabled. The coordinator receives the report before any message that is sent after
     /// this call returns. The report is also repeated at the start of every later connection.
-    pub async fn disable_endpoint(&self, endpoint: &str, reason: &str) {
+    pub async fn disable_endpoint(&self, endpoint: &str, refusal: &KeyRefusal) {
         let outgoing = {
             let mut table = self.table.lock();
             let unusable = table.unusable.entry(endpoint.to_owned());
-            unusable.or_insert_with(|| reason.to_owned());
+            unusable.or_insert_with(|| refusal.clone());
             table.outgoing.clone()
         };
 
@@ -298,7 +298,7 @@ impl Link {
         if let Some(outgoing) = outgoing {
             let report = WorkerMsg::EndpointUnusable {
                 endpoint: endpoint.to_owned(),
-                reason: reason.to_owned(),
+                refusal: refusal.clone(),
             };
             let _ = outgoing.send(report).await;
         }

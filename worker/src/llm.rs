@@ -12,7 +12,7 @@ use roundhouse_proto::link::{CallEnd, ProbeResult};
 use roundhouse_proto::method_files::EditedFile;
 use roundhouse_proto::work::FailedTries;
 use roundhouse_proto::{
-    ApiFormat, Failure, FinishReason, RemarkForm, ReportedModel, Sampling, Speaker, Usage,
+    ApiFormat, Failure, FinishReason, KeyRefusal, Remark, ReportedModel, Sampling, Speaker, Usage,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -217,7 +217,7 @@ pub struct ModelReply {
     pub finish: FinishReason,
     /// Notes on anything unusual about the call, such as a parameter that was omitted because the endpoint does not
     /// support it.
-    pub remarks: Vec<String>,
+    pub remarks: Vec<Remark>,
     /// The API and the parameters that were sent, as a JSON object; empty if no server was called.
     #[serde(default)]
     pub parameters: String,
@@ -262,7 +262,7 @@ impl ModelReply {
         };
 
         let is_early = usage.output < u64::from(ANSWER_TOKENS_MIN.min(max_tokens / 2));
-        let is_lowered = RemarkForm::LOWERED_TO_FIT.is_among(&self.remarks);
+        let is_lowered = self.remarks.iter().any(Remark::is_lowered_to_fit);
         self.finish == FinishReason::Length && is_early && (is_lowered || is_context_size(usage.total()))
     }
 
@@ -314,10 +314,10 @@ pub enum SessionInterruption {
     },
     /// The endpoint rejects the API key. This does not count as a failed attempt at the job, because another worker may
     /// have a different key.
-    #[error("the endpoint refuses the key: {reason}")]
+    #[error("the endpoint refuses the key: {refusal}")]
     KeyRefused {
-        /// The error message from the server or the operating system.
-        reason: String,
+        /// The server's refusal.
+        refusal: KeyRefusal,
         /// The number of tries that may have been charged.
         unaccounted: u32,
     },

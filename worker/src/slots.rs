@@ -20,8 +20,8 @@ use roundhouse_proto::link::{JobGrant, JobResult, WorkerMsg};
 use roundhouse_proto::method_files::EditedFile;
 use roundhouse_proto::wire::{EVENTS_MAX, WIRE_INLINE_MAX};
 use roundhouse_proto::{
-    Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, GenerateWork, JobId, LeaseId, Payload,
-    ProblemParts, PromptSet, Recording, ReferenceMaterial, SessionEvent, TestSet, Work,
+    Digest, EvaluationReport, ExternalMethod, Failure, FailureClass, GenerateWork, JobId, KeyRefusal,
+    LeaseId, Payload, ProblemParts, PromptSet, Recording, ReferenceMaterial, SessionEvent, TestSet, Work,
 };
 use roundhouse_runtime::endpoint::{gateway_clause, key_variable};
 use roundhouse_runtime::log::Message;
@@ -87,7 +87,7 @@ enum JobStop {
     /// The job is returned to the coordinator, and continues on another worker from its last stored event.
     Returned(JobReturn),
     /// The endpoint rejected the API key, so the job is returned to the coordinator.
-    KeyRefused(JobReturn),
+    KeyRefused(JobReturn, KeyRefusal),
     /// The method was edited, so the job is returned until the edit is undone.
     Edited(JobReturn, Box<EditedFile>),
     /// The job failed. Includes the number of calls that returned no reply but may have been billed.
@@ -103,8 +103,8 @@ impl From<Failure> for JobStop {
 impl From<SessionInterruption> for JobStop {
     fn from(interruption: SessionInterruption) -> Self {
         match interruption {
-            SessionInterruption::KeyRefused { reason, unaccounted } => {
-                Self::KeyRefused(JobReturn::new(reason, unaccounted))
+            SessionInterruption::KeyRefused { refusal, unaccounted } => {
+                Self::KeyRefused(JobReturn::new(refusal.reason.clone(), unaccounted), refusal)
             }
             SessionInterruption::Outage {
                 reason,
@@ -210,7 +210,7 @@ impl JobResources {
         match done {
             Ok(()) => tracing::debug!("job finished"),
             Err(JobStop::Void) => tracing::info!("job dropped: its lease is no longer valid"),
-            Err(JobStop::Returned(returned) | JobStop::KeyRefused(returned)) => {
+            Err(JobStop::Returned(returned) | JobStop::KeyRefused(returned, _)) => {
                 tracing::info!(reason = returned.reason, "job returned");
                 self.link.return_job(lease, returned).await;
             }
@@ -362,10 +362,10 @@ impl JobResources {
             }
         };
 
-        if let Err(JobStop::KeyRefused(returned)) = &session_result
+        if let Err(JobStop::KeyRefused(_, refusal)) = &session_result
             && let SessionModel::Remote(model) = &model
         {
-            self.disable_endpoint(model, &returned.reason).await;
+            self.disable_endpoint(model, refusal).await;
         }
         session_result
     }
@@ -438,27 +438,27 @@ impl JobResources {
             return Err(JobStop::Returned(JobReturn::new(reason, 0)));
         };
         match model.unusable() {
-            Some(reason) => Err(JobStop::Returned(JobReturn::new(reason, 0))),
+            Some(refusal) => Err(JobStop::Returned(JobReturn::new(refusal.reason, 0))),
             None => Ok(SessionModel::Remote(Arc::clone(model))),
         }
     }
 
     /// Disables an endpoint that rejected the API key. The coordinator is notified first. Other sessions then return
     /// their jobs when they make their next call.
-    async fn disable_endpoint(&self, model: &RemoteModel, reason: &str) {
+    async fn disable_endpoint(&self, model: &RemoteModel, refusal: &KeyRefusal) {
         if model.unusable().is_some() {
             return;
         }
 
-        self.link.disable_endpoint(model.name(), reason).await;
-        let is_first = model.disable(reason);
+        self.link.disable_endpoint(model.name(), refusal).await;
+        let is_first = model.disable(refusal);
         if !is_first {
             return;
         }
 
         let name = model.name();
         let mut warning = Message::warning(format!(
-            "endpoint `{name}` refuses the key and is not used any more: {reason}"
+            "endpoint `{name}` refuses the key and is not used any more: {refusal}"
         ));
         // A run that has started this worker prints its own hint.
         if !model.has_key() && self.console == StderrSharing::Own {

@@ -6,7 +6,7 @@ mod restarts;
 use std::process::Stdio;
 
 use roundhouse_proto::link::{CoordMsg, EndpointOffer, WorkerMsg};
-use roundhouse_proto::{GenerationOutcome, Role, SessionEvent, Speaker};
+use roundhouse_proto::{GenerationOutcome, KeyRefusal, Role, SessionEvent, Speaker};
 use roundhouse_tests::model_server::{ModelServer, Reply, ScriptedResponse};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -264,13 +264,12 @@ async fn endpoint_is_disabled_before_job_is_returned() {
         ),
         "{events:?}"
     );
-    let reason = "401 Unauthorized: no such key: ***".to_owned();
-    let (endpoint, unusable) = ("openai".to_owned(), reason.clone());
+    let refusal = KeyRefusal::new("401 Unauthorized: no such key: ***");
     assert_eq!(
         next,
         Some(WorkerMsg::EndpointUnusable {
-            endpoint,
-            reason: unusable
+            endpoint: "openai".to_owned(),
+            refusal: refusal.clone()
         })
     );
     let nack = |seq, reason: &str| {
@@ -283,7 +282,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
             needed_api: None,
         })
     };
-    assert_eq!(side.receive().await, nack(1, &reason));
+    assert_eq!(side.receive().await, nack(1, &refusal.reason));
     assert_eq!(side.receive().await, credit(1));
 
     // The worker returns any further jobs without making a call.
@@ -291,7 +290,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
         coordinator.grant(session(2, Some("openai"))),
     ]))
     .await;
-    assert_eq!(side.receive().await, nack(2, &reason));
+    assert_eq!(side.receive().await, nack(2, &refusal.reason));
     assert_eq!(side.receive().await, credit(1));
     side.send(CoordMsg::Jobs(vec![
         coordinator.grant(session(3, Some("elsewhere"))),
@@ -308,7 +307,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
     let hello = side.welcome().await;
     let offer = EndpointOffer {
         name: "openai".to_owned(),
-        unusable: Some(reason),
+        unusable: Some(refusal),
         server: hello.endpoints[0].server,
         command: hello.endpoints[0].lasting_id(),
         has_key: true,

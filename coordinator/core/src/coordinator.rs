@@ -26,9 +26,9 @@ use crate::limits::limiter::CallLimiter;
 use crate::queue::JobQueue;
 use crate::record::{JobRecord, PendingFile, RunRecord, StoreWrite, StoredRecords};
 use crate::run::{CallLimits, RunSpec};
-use crate::runs::error_cause::RetryScope;
 use crate::runs::pending_files::PendingFiles;
 use crate::runs::pipeline::Run;
+use crate::runs::retry_scope::RetryScope;
 use crate::views::figures::LifetimeCounters;
 use crate::views::summary::RunSummary;
 use crate::workers::checks::{CheckId, WorkerCheck};
@@ -415,8 +415,8 @@ impl Coordinator {
             WorkerMsg::Result { job, lease, result } => {
                 self.result_received(now, link, job, lease, result, effects);
             }
-            WorkerMsg::EndpointUnusable { endpoint, reason } => {
-                self.fleet.mark_endpoint_unusable(link, &endpoint, reason);
+            WorkerMsg::EndpointUnusable { endpoint, refusal } => {
+                self.fleet.mark_endpoint_unusable(link, &endpoint, refusal);
             }
             WorkerMsg::CallWanted { lease, wanted } => {
                 self.call_wanted(now, worker, link, lease, wanted, effects);

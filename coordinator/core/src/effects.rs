@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roundhouse_proto::link::CoordMsg;
-use roundhouse_proto::{Failure, GenerationOutcome, Payload, Role, RunId, SessionEvent};
+use roundhouse_proto::{Failure, GenerationOutcome, Notice, Payload, Role, RunId, SessionEvent};
 
 use crate::event::LinkId;
 use crate::record::{PendingFile, StoreWrite};
@@ -222,9 +222,9 @@ pub enum ProgressEvent {
     /// stall has lasted for [`crate::CoordinatorTimeouts::waiting_ms`], and whenever the reasons change.
     Stuck(Vec<StallReason>),
     /// A message to show once.
-    Notice(String),
+    Notice(Notice),
     /// A warning to show once.
-    Warning(String),
+    Warning(Notice),
     /// The run is suspended, and reports on its partial results have been written.
     Paused(Box<RunSummary>),
     /// A stopping run has no leased jobs left.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use roundhouse_proto::check::CheckQuestion;
 use roundhouse_proto::link::{Hello, WorkerMsg};
-use roundhouse_proto::{Digest, RunId, WorkerId};
+use roundhouse_proto::{CancelCause, Digest, RunId, WorkerId};
 
 use crate::limits::pricing::{RunBudget, Spending};
 use crate::owner::Owner;
-use crate::record::{CancelCause, PendingFile, StoredRecords, UserPause};
+use crate::record::{PendingFile, StoredRecords, UserPause};
 use crate::run::{CallLimits, RunSpec};
 use crate::workers::checks::CheckId;
 
@@ -65,7 +65,7 @@ pub enum Event {
     CancelRequested {
         run: RunId,
         reason: String,
-        cause: Option<CancelCause>,
+        cause: CancelCause,
     },
     /// The user pauses a run. Leased jobs finish, as do the tests that running sessions wait for, but nothing else
     /// starts. Ignored if the run is over or already paused by a user.

@@ -10,7 +10,7 @@ use crate::leases::history::LeaseHistory;
 use crate::record::{
     AnswerOrigin, EvaluationSubject, JobOutcome, JobRecord, LAST_FAILURE_CHARS_MAX, StoredState,
 };
-use crate::runs::error_cause::RetryScope;
+use crate::runs::retry_scope::RetryScope;
 
 /// State of a job.
 ///

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use roundhouse_proto::{
-    Audit, Digest, Failure, GenerationOutcome, JobId, LeaseId, Payload, RunId, SessionEvent, Usage, WorkerId,
-    is_default,
+    Audit, CancelCause, Digest, Failure, GenerationOutcome, JobId, LeaseId, Payload, RunId, SessionEvent,
+    Usage, WorkerId, is_default, old_sentences,
 };
 use serde::{Deserialize, Serialize};
 
@@ -39,26 +39,15 @@ impl fmt::Display for UserPause {
     }
 }
 
-/// What has led to a cancellation. Its reason is only for people to read.
+/// The cause of a cancellation, as a record has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum CancelCause {
-    /// The run's method was edited, and the run may reopen once that edit is undone.
-    Edit,
-    /// Any other cause. The run reopens only when a user retries it.
-    Other,
-}
-
-impl CancelCause {
-    /// Reads the flag that stands for a cause on the wire.
-    pub fn from_wire(is_for_edit: bool) -> Self {
-        if is_for_edit { Self::Edit } else { Self::Other }
-    }
-
-    /// Returns the flag that stands for this cause on the wire.
-    pub fn to_wire(self) -> bool {
-        self == Self::Edit
-    }
+pub enum StoredCancelCause {
+    /// Releases 0.8 and 0.9 stored this for every cause except an edit.
+    #[serde(rename = "other")]
+    NoEdit,
+    /// The cause itself.
+    #[serde(untagged)]
+    Known(CancelCause),
 }
 
 /// The stored record of a run.
@@ -82,7 +71,7 @@ pub struct RunRecord {
     pub cancelled: Option<String>,
     /// The cause of that cancellation. Releases up to 0.7 stored none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cancel_cause: Option<CancelCause>,
+    pub cancel_cause: Option<StoredCancelCause>,
     /// The endpoint that serves the run's calls, once one is chosen.
     pub endpoint: Option<String>,
     /// The implementation and minor version of the interpreter that judges all the run's programs, such as `CPython
@@ -205,6 +194,17 @@ impl RunRecord {
     /// Whether the run is neither finished nor cancelled.
     pub fn is_open(&self) -> bool {
         self.finished.is_none() && self.cancelled.is_none()
+    }
+
+    /// Returns the cause and the reason of the run's cancellation, if it is cancelled.
+    pub fn cancellation(&self) -> Option<(CancelCause, &str)> {
+        let reason = self.cancelled.as_deref()?;
+        let cause = match self.cancel_cause {
+            Some(StoredCancelCause::Known(cause)) => cause,
+            Some(StoredCancelCause::NoEdit) => old_sentences::cancel_cause_without_edit(reason),
+            None => old_sentences::cancel_cause(reason),
+        };
+        Some((cause, reason))
     }
 
     /// Adds an entry to [`Self::rooms`], and drops the oldest ones that no longer fit.

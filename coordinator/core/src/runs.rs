@@ -4,13 +4,13 @@
 pub(crate) mod cancel;
 pub(crate) mod delete;
 pub(crate) mod edits;
-pub mod error_cause;
 pub(crate) mod hold;
 mod identity;
 pub mod load;
 pub(crate) mod pause;
 pub mod pending_files;
 pub(crate) mod pipeline;
+pub mod retry_scope;
 pub(crate) mod sessions;
 pub(crate) mod settle;
 pub(crate) mod shared_budget;

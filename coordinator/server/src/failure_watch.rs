@@ -19,8 +19,17 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The number of a run's problems that are examined. If the warning is not due by then, the reports decide.
 const PROBLEMS_MAX: usize = 500;
 
-/// The warning for each unfinished run that has one, with its hint.
-pub type FailureWarnings = BTreeMap<RunId, String>;
+/// The warning for each unfinished run that has one.
+pub type FailureWarnings = BTreeMap<RunId, EarlyFailures>;
+
+/// The warning that unusually many of a run's first samples have failed early.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EarlyFailures {
+    /// The warning in the run's language, with its hint.
+    pub text: String,
+    /// The commonest message among the failures. An experiment shows one warning for each topic.
+    pub topic: String,
+}
 
 #[derive(Default)]
 struct WatchedRun {
@@ -84,12 +93,11 @@ pub(super) async fn watch(
             watched.insert(run, state);
 
             if let Some(warning) = warning {
-                warnings.send_modify(|by_run| {
-                    by_run.insert(
-                        run,
-                        Caveat::from_early_failures(&warning).diagnostic(lang).to_string(),
-                    );
-                });
+                let early = EarlyFailures {
+                    text: Caveat::from_early_failures(&warning).diagnostic(lang).to_string(),
+                    topic: warning.message,
+                };
+                warnings.send_modify(|by_run| _ = by_run.insert(run, early));
             }
         }
     }

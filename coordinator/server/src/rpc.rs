@@ -20,7 +20,8 @@ use roundhouse_proto::link::{CoordMsg, Hello, JobResult, WorkerMsg};
 use roundhouse_proto::protocol::{CallerKind, PeerRelease};
 use roundhouse_proto::wire::{GRANTS_MAX, WIRE_INLINE_MAX, v1};
 use roundhouse_proto::{
-    CoordinatorId, EvaluationReport, GenerationOutcome, Payload, RunId, SessionEvent, Work,
+    CoordinatorId, EvaluationReport, GenerationOutcome, KeyRefusal, Payload, Remark, RunId, SessionEvent,
+    Work,
 };
 use roundhouse_runtime::backoff::Backoff;
 use roundhouse_runtime::protocol;
@@ -55,9 +56,11 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum length, in characters, of a failure reason or similar text when it is stored.
 const REASON_CHARS_MAX: usize = 600;
-/// The maximum stored size, in bytes, of each of the two lists in a session outcome: the patches and the notes. Excess
-/// entries are dropped. Both lists must fit in one record together with the outcome's program and the worker's name.
+/// The maximum stored size, in bytes, of a call's remarks, and of a session's patches. Excess entries are dropped, so that
+/// the list fits in one record together with the event's other values.
 const NOTES_BYTES_MAX: usize = 1_920;
+/// The same for a session's patches and notes together.
+const OUTCOME_LISTS_BYTES_MAX: usize = 2 * NOTES_BYTES_MAX;
 /// The maximum combined size of a call's parameters, system message and reported model, in bytes of JSON. Up to this
 /// size, they fit in a record alongside the other inline values.
 const REQUEST_BYTES_MAX: usize = 700;
@@ -428,7 +431,11 @@ impl LinkService {
                 cut(&mut failure.message);
                 return Ok(());
             }
-            WorkerMsg::Nack { reason, .. } | WorkerMsg::EndpointUnusable { reason, .. } => {
+            WorkerMsg::Nack { reason, .. }
+            | WorkerMsg::EndpointUnusable {
+                refusal: KeyRefusal { reason, .. },
+                ..
+            } => {
                 cut(reason);
                 return Ok(());
             }
@@ -486,7 +493,7 @@ fn trim_session_event(event: &mut SessionEvent) -> bool {
             estimated_tokens,
             ..
         } => {
-            cut_list(remarks);
+            cut_remarks(remarks, NOTES_BYTES_MAX);
             if usage.is_some() {
                 *estimated_tokens = None;
             }
@@ -514,7 +521,7 @@ fn trim_session_event(event: &mut SessionEvent) -> bool {
         }
         SessionEvent::Finished(GenerationOutcome { patched, notes, .. }) => {
             cut_list(patched);
-            cut_list(notes);
+            cut_remarks(notes, OUTCOME_LISTS_BYTES_MAX - json_bytes(patched));
             true
         }
         SessionEvent::MethodEnded(ending) => {
@@ -592,6 +599,22 @@ fn cut_list(texts: &mut Vec<String>) {
     };
     let kept = texts.iter().take_while(fits).count();
     texts.truncate(kept);
+}
+
+/// Shortens a list to `bytes_max` bytes of JSON. It drops free text before any remark that the code reacts to.
+fn cut_remarks(remarks: &mut Vec<Remark>, bytes_max: usize) {
+    let mut by_importance: Vec<usize> = (0..remarks.len()).collect();
+    by_importance.sort_by_key(|&index| matches!(remarks[index], Remark::Other(_)));
+
+    let mut bytes = 0;
+    let fits = |&index: &usize| {
+        bytes += json_bytes(&remarks[index]) + 1;
+        bytes <= bytes_max
+    };
+    let mut kept: Vec<usize> = by_importance.into_iter().take_while(fits).collect();
+
+    kept.sort_unstable();
+    *remarks = kept.into_iter().map(|index| remarks[index].clone()).collect();
 }
 
 #[cfg(test)]

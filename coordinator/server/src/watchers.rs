@@ -95,7 +95,7 @@ mod tests {
             ProgressEvent::GenerationStarted { index: 1 },
             ProgressEvent::Judged { index: 1 },
         ];
-        let of_other = ProgressEvent::Notice("hello".to_owned());
+        let of_other = ProgressEvent::Notice("hello".into());
         watchers.send(RUN, &of_run[0]);
         watchers.send(OTHER, &of_other);
         watchers.send(RUN, &of_run[1]);

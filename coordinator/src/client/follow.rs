@@ -16,6 +16,7 @@ use roundhouse_proto::wire::v1;
 use roundhouse_runtime::log::{Message, MessageKind};
 use tonic::Streaming;
 
+use super::seen::REASON_CHARS_MAX;
 use crate::client::run_files::fetch_summary;
 use crate::client::seen::{SeenRun, SeenUpdate};
 use crate::client::transfer::FetchError;
@@ -93,13 +94,13 @@ impl<W: Write> RunFollower<W> {
         match update {
             SeenUpdate::Status(run) => return self.update(*run, now),
             SeenUpdate::Progress(ProgressEvent::Notice(notice)) => {
-                let line = format!("note: {}", self.printer.texts().notes.notice(&notice));
-                if self.notices.len() < NOTICES_MAX && self.notices.insert(notice) {
-                    return vec![kept(line)];
+                let note = self.printer.note(&notice, REASON_CHARS_MAX);
+                if self.notices.len() < NOTICES_MAX && self.notices.insert(note.text.clone()) {
+                    return vec![note];
                 }
             }
             SeenUpdate::Progress(ProgressEvent::Warning(warning)) => {
-                return vec![Message::warning(self.printer.texts().notes.notice(&warning))];
+                return vec![self.printer.warning(&warning, REASON_CHARS_MAX)];
             }
             SeenUpdate::Progress(progress) => {
                 if let ProgressEvent::GenerationEnded { index, .. } | ProgressEvent::Judged { index } =
@@ -130,7 +131,10 @@ impl<W: Write> RunFollower<W> {
             (true, false) => lines.push("note: the run directory is writable again".into()),
             (false, false) | (true, true) => {}
         }
-        lines.extend(self.printer.unless_warned(&run.failure_warning));
+        lines.extend(
+            self.printer
+                .unless_warned(&run.failure_warning, &run.failure_topic),
+        );
         if !run.time_limit_warning.is_empty() && !self.has_warned_of_cuts {
             self.has_warned_of_cuts = true;
             lines.push(Message::warning(&run.time_limit_warning));

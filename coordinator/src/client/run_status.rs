@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::{PauseCause, RunState, StallReason};
-use roundhouse_proto::RunId;
+use roundhouse_proto::{CancelCause, RunId};
 use roundhouse_text::number::percent;
 use roundhouse_text::run_id::{brief, short};
 
@@ -17,11 +16,6 @@ use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{crash_hint, hint, notice, retry_hint, state_text};
 use crate::console::table::table;
 
-/// The reason with which `submit --new` cancels a run.
-pub const REPLACED: &str = "replaced by --new";
-/// The reason with which `submit` cancels the run of an earlier version of a method. Release 0.7 stored no other sign of that.
-pub const OUTDATED: &str = "its method was edited";
-
 /// Formats the state of a run, with the reason.
 pub fn state(run: &SeenRun) -> String {
     match &run.pause {
@@ -32,20 +26,12 @@ pub fn state(run: &SeenRun) -> String {
 
 /// Whether `submit` has cancelled a run because its method was edited.
 pub fn is_cancelled_for_edit(run: &SeenRun) -> bool {
-    let RunState::Cancelled { reason } = &run.state else {
-        return false;
-    };
-
-    match run.cancel_cause {
-        Some(cause) => cause == CancelCause::Edit,
-        // Release 0.7 records only the reason.
-        None => reason == OUTDATED,
-    }
+    run.state.cancel_cause() == Some(CancelCause::Edit)
 }
 
 /// Whether `submit --new` has cancelled a run.
 pub fn is_replaced_by_new(run: &SeenRun) -> bool {
-    run.state.reason().contains(REPLACED)
+    run.state.cancel_cause() == Some(CancelCause::Replaced)
 }
 
 /// Returns a hint on how to continue a run that has ended or is paused, or `None` if there is nothing to do.
@@ -64,10 +50,7 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
             "repeat the command of its comparison, or start this run alone with `{}`",
             command("retry")
         )),
-        RunState::Paused {
-            cause: PauseCause::Budget(unit),
-            ..
-        } => {
+        state if let Some(unit) = state.needed_budget() => {
             let resume = client.command(&format!("resume {} {} MORE", brief(run.run), unit.flag()));
             Some(format!("{}: `{resume}`", run.state.budget_advice()))
         }
@@ -82,7 +65,10 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
             cause: PauseCause::Crashes,
             ..
         } => Some(crash_hint(&command("retry"))),
-        state if state.has_edited_method() => Some(StallReason::EDIT_HINT.to_owned()),
+        RunState::Paused {
+            cause: PauseCause::EditedMethod,
+            ..
+        } => Some(StallReason::EDIT_HINT.to_owned()),
         // The warnings already explain what is wrong with the model or its key.
         RunState::Paused { .. } => Some(format!(
             "the run resumes automatically when a generation worker can use its model again; list the \
@@ -233,6 +219,7 @@ mod tests {
         let half_done: SeenRun = status(1).try_into().unwrap();
         let cancelled = SeenRun {
             state: RunState::Cancelled {
+                cause: CancelCause::Other,
                 reason: String::new(),
             },
             ..half_done.clone()
@@ -240,22 +227,5 @@ mod tests {
 
         assert!(runs_table(&[half_done]).contains("2/4   50.00%"));
         assert!(runs_table(&[cancelled]).contains("2/4   -"));
-    }
-
-    #[test]
-    fn reason_counts_only_without_a_cause() {
-        let is_for_edit = |reason: &str, cancel_cause| {
-            let reason = reason.to_owned();
-            is_cancelled_for_edit(&SeenRun {
-                state: RunState::Cancelled { reason },
-                cancel_cause,
-                ..status(1).try_into().unwrap()
-            })
-        };
-
-        assert!(is_for_edit("in other words", Some(CancelCause::Edit)));
-        assert!(!is_for_edit(OUTDATED, Some(CancelCause::Other)));
-        assert!(is_for_edit(OUTDATED, None));
-        assert!(!is_for_edit("on request", None));
     }
 }

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
-use roundhouse_core::record::{CancelCause, UserPause};
-use roundhouse_core::views::status::{CallsInProgress, PauseCause, RunState};
+use roundhouse_core::record::UserPause;
+use roundhouse_core::views::status::{CallsInProgress, IncompleteCause, PauseCause, RunState};
 use roundhouse_core::{Owner, OwnerKind, ProgressEvent};
 use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::wire::{FieldReader, WireError, v1};
-use roundhouse_proto::{Digest, Isolation, Language, MethodId, Role, RunId, Usage, WorkerId};
+use roundhouse_proto::{CancelCause, Digest, Isolation, Language, MethodId, Role, RunId, Usage, WorkerId};
 use roundhouse_runtime::rpc::RUNS_MAX;
 use serde::{Serialize, Serializer};
 
@@ -23,7 +23,7 @@ const WARNINGS_MAX: usize = 64;
 /// The maximum number of roles, languages, endpoints or labels that a worker may list.
 const TRAITS_MAX: usize = 64;
 /// The maximum length, in characters, of a reason, warning or notice.
-const REASON_CHARS_MAX: usize = 1_000;
+pub(super) const REASON_CHARS_MAX: usize = 1_000;
 
 /// The status of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -37,9 +37,6 @@ pub struct SeenRun {
     /// The run's state, serialised as the keys `state` and `reason`.
     #[serde(flatten, serialize_with = "state_and_reason")]
     pub state: RunState,
-    /// The cause of the run's cancellation, if it is known.
-    #[serde(skip)]
-    pub cancel_cause: Option<CancelCause>,
     /// The total number of problems.
     pub problems_n: u64,
     /// Problems whose program passed every test case.
@@ -111,6 +108,9 @@ pub struct SeenRun {
     /// The warning, with its hint, that unusually many samples of an unfinished run have failed early.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub failure_warning: String,
+    /// What that warning is about.
+    #[serde(skip)]
+    pub failure_topic: String,
     /// The warning, with its hint, that the workers' time limits have cut calls.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub time_limit_warning: String,
@@ -226,26 +226,8 @@ impl SeenRun {
 
     /// Whether the run continues without a command, at the latest when its model answers again.
     pub fn goes_on(&self) -> bool {
-        let is_under_way = matches!(
-            self.state,
-            RunState::Active
-                | RunState::Paused {
-                    cause: PauseCause::NoModel,
-                    ..
-                }
-        );
+        let is_under_way = self.state == RunState::Active || self.state.resumes_by_itself();
         is_under_way && self.pause.is_none()
-    }
-
-    /// Returns the unit of the budget that has paused the run, if one has.
-    pub fn pausing_budget(&self) -> Option<BudgetUnit> {
-        match self.state {
-            RunState::Paused {
-                cause: PauseCause::Budget(unit),
-                ..
-            } => Some(unit),
-            _ => None,
-        }
     }
 
     /// Returns the name of the run's state, or `pausing` while a paused run's last jobs are still running.
@@ -322,7 +304,6 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             pause,
             spec: fields.digest("spec", &status.spec)?,
             reasoning_max_tokens: status.reasoning_max_tokens,
-            cancel_cause: status.is_cancelled_for_edit.map(CancelCause::from_wire),
             started_unix_s: status.started_unix_s,
             unwritten: reason(&status.unwritten),
             experiment: status
@@ -331,6 +312,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
                 .transpose()?,
             subdirectory: status.subdirectory,
             failure_warning: hinted_lines(&status.failure_warning, REASON_CHARS_MAX),
+            failure_topic: status.failure_topic,
             time_limit_warning: hinted_lines(&status.time_limit_warning, REASON_CHARS_MAX),
             caveats: status.caveats.into_iter().map(SeenCaveat::from).collect(),
         })
@@ -356,20 +338,37 @@ fn state_of(status: &v1::RunStatus) -> Option<RunState> {
         v1::RunState::Unspecified => return None,
         v1::RunState::Active => RunState::Active,
         v1::RunState::Paused => {
+            let cost = status.stopping_cost_micros.map(Money::from_micros);
             let cause = match status.pause_cause() {
                 v1::PauseCause::User => PauseCause::User,
                 // The stored status of a deleted run may lack the cause.
                 v1::PauseCause::NoModel | v1::PauseCause::Unspecified => PauseCause::NoModel,
+                v1::PauseCause::EditedMethod => PauseCause::EditedMethod,
+                v1::PauseCause::NoBudget => PauseCause::NoBudget { expected_cost: cost },
                 v1::PauseCause::Crashes => PauseCause::Crashes,
                 v1::PauseCause::Source => PauseCause::Source,
-                v1::PauseCause::BudgetDollars => PauseCause::Budget(BudgetUnit::Dollars),
-                v1::PauseCause::BudgetTokens => PauseCause::Budget(BudgetUnit::Tokens),
+                v1::PauseCause::BudgetDollars => PauseCause::Budget {
+                    unit: BudgetUnit::Dollars,
+                    spent: cost,
+                },
+                v1::PauseCause::BudgetTokens => PauseCause::Budget {
+                    unit: BudgetUnit::Tokens,
+                    spent: None,
+                },
             };
             RunState::Paused { cause, reason }
         }
         v1::RunState::Complete => RunState::Complete,
-        v1::RunState::Incomplete => RunState::Incomplete { reason },
-        v1::RunState::Cancelled => RunState::Cancelled { reason },
+        v1::RunState::Incomplete if status.is_shut_out => RunState::Incomplete {
+            cause: IncompleteCause::ShutOut,
+            reason,
+        },
+        v1::RunState::Incomplete => RunState::incomplete(reason),
+        v1::RunState::Cancelled => {
+            // The stored status of a deleted run may lack this cause too.
+            let cause = status.cancel_cause().try_into().unwrap_or(CancelCause::Other);
+            RunState::Cancelled { cause, reason }
+        }
     })
 }
 
@@ -506,7 +505,7 @@ impl TryFrom<v1::WorkerStatus> for SeenWorker {
         });
         let endpoints = endpoints.into_iter().map(|offer| SeenEndpoint {
             name: name(&offer.name),
-            unusable: offer.unusable.as_deref().map(reason),
+            unusable: offer.unusable.map(|refusal| reason(&refusal.reason)),
         });
         let methods = methods.into_iter().map(|method| MethodId {
             name: name(&method.name),
@@ -561,8 +560,10 @@ impl TryFrom<v1::RunUpdate> for SeenUpdate {
         Ok(match update.what.ok_or_else(|| fields.missing("what"))? {
             What::Status(status) => Self::Status(Box::new(fields.part("status", status)?)),
             What::Problem(problem) => fields.part("problem", problem)?,
-            What::Notice(text) if update.is_warning => Self::Progress(ProgressEvent::Warning(reason(&text))),
-            What::Notice(text) => Self::Progress(ProgressEvent::Notice(reason(&text))),
+            What::Notice(notice) if update.is_warning => {
+                Self::Progress(ProgressEvent::Warning(fields.part("notice", notice)?))
+            }
+            What::Notice(notice) => Self::Progress(ProgressEvent::Notice(fields.part("notice", notice)?)),
             What::GenerationDoneMs(generation_ms) => {
                 Self::Progress(ProgressEvent::GenerationDone { generation_ms })
             }
@@ -623,11 +624,17 @@ mod tests {
             (v1::PauseCause::NoModel, PauseCause::NoModel),
             (
                 v1::PauseCause::BudgetDollars,
-                PauseCause::Budget(BudgetUnit::Dollars),
+                PauseCause::Budget {
+                    unit: BudgetUnit::Dollars,
+                    spent: None,
+                },
             ),
             (
                 v1::PauseCause::BudgetTokens,
-                PauseCause::Budget(BudgetUnit::Tokens),
+                PauseCause::Budget {
+                    unit: BudgetUnit::Tokens,
+                    spent: None,
+                },
             ),
         ] {
             for reason in ["other words", "budget: 149 of 100 tokens used"] {

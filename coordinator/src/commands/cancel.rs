@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::process::ExitCode;
 
 use clap::Args;
-use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::RunState;
+use roundhouse_proto::CancelCause;
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_runtime::access::CoordinatorArgs;

@@ -171,8 +171,7 @@ fn from_state(run_dir: &RunDir, mut state: PersistentState) -> anyhow::Result<St
 
     // This process has the store's lock, so nothing is working on the run.
     if summary.status == RunState::Active {
-        let reason = "interrupted".to_owned();
-        summary.status = RunState::Incomplete { reason };
+        summary.status = RunState::incomplete("interrupted");
     }
 
     if summary.spec.files == RunFileSet::All {

@@ -191,7 +191,7 @@ async fn explain_remaining_stops(
         .iter()
         .rev()
         .filter(|run| !overtaken.withholds_budget_from(run));
-    match needed.find_map(SeenRun::pausing_budget) {
+    match needed.find_map(|run| run.state.needed_budget()) {
         Some(unit) => suggestion!(
             "to continue the runs that have reached their budget, run `{} {} MORE`",
             experiment.command("resume"),

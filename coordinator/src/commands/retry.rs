@@ -6,7 +6,7 @@ mod failed;
 use std::process::ExitCode;
 
 use clap::Args;
-use roundhouse_core::runs::error_cause::RetryScope;
+use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_text::run_id::brief;

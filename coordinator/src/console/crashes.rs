@@ -1,10 +1,8 @@
 //! Says what to do after an external method has crashed.
 
 use roundhouse_core::views::status::RunState;
-use roundhouse_proto::{Failure, ProblemSpec};
-use roundhouse_results::model::retry::ErrorCause;
+use roundhouse_proto::{CrashKind, ErrorCause, Failure, ProblemSpec};
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
-use roundhouse_worker::external::{DEBUGGER_QUIT, NO_DEBUGGER};
 
 use super::messages::{hint, notice};
 
@@ -16,18 +14,7 @@ pub struct SampleCrash {
     source_id: String,
     /// The error, which names the exception.
     message: String,
-    cause: CrashCause,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CrashCause {
-    /// The user has quit the debugger.
-    DebuggerQuit,
-    /// The method has reached a breakpoint without a terminal.
-    NoDebugger,
-    /// It has read a part of the problem that a run of an older release lacks.
-    MissingPart,
-    Other,
+    kind: Option<CrashKind>,
 }
 
 /// The run of such a sample.
@@ -49,11 +36,11 @@ pub struct CrashedRun<'a> {
 impl SampleCrash {
     /// Returns `None` if the failure has another cause.
     pub fn from_failure(problem: &ProblemSpec, failure: &Failure) -> Option<Self> {
-        (ErrorCause::from_failure(failure) == ErrorCause::Crash).then(|| Self {
+        (failure.cause == ErrorCause::Crash).then(|| Self {
             name: one_line(&problem.name, NAME_CHARS_MAX),
             source_id: one_line(&problem.source_id, NAME_CHARS_MAX),
             message: one_line(&failure.message, MESSAGE_CHARS_MAX),
-            cause: CrashCause::from_message(&failure.message),
+            kind: failure.crash,
         })
     }
 
@@ -61,7 +48,7 @@ impl SampleCrash {
     pub fn explain(&self, run: &CrashedRun<'_>) {
         let Self { name, message, .. } = self;
         let reason = one_line(run.state.reason(), MESSAGE_CHARS_MAX);
-        if self.cause == CrashCause::DebuggerQuit {
+        if self.kind == Some(CrashKind::DebuggerQuit) {
             notice!("you have left the debugger, so {name} has no score");
         } else if run.state.is_over() {
             notice!("the run is incomplete: {reason}\n  {name}: {message}");
@@ -69,18 +56,18 @@ impl SampleCrash {
             notice!("the run has stopped: {reason}\n  {name}: {message}");
         }
 
-        match (self.cause, run.debugger) {
-            (CrashCause::DebuggerQuit, _) => hint_retry(run),
-            (CrashCause::MissingPart, _) => {
+        match (self.kind, run.debugger) {
+            (Some(CrashKind::DebuggerQuit), _) => hint_retry(run),
+            (Some(CrashKind::MissingPart), _) => {
                 hint!(
                     "a run that began with release 0.7 has only the problem's `statement`; start a new run"
                 );
             }
-            (CrashCause::NoDebugger, Some(command)) => {
+            (Some(CrashKind::NoDebugger), Some(command)) => {
                 hint!("to use the debugger, run that sample alone in a terminal: `{command}`");
             }
-            (CrashCause::NoDebugger, None) => self.hint_mending(run),
-            (CrashCause::Other, _) => {
+            (Some(CrashKind::NoDebugger), None) => self.hint_mending(run),
+            (None, _) => {
                 self.hint_mending(run);
                 hint_retry(run);
             }
@@ -89,7 +76,7 @@ impl SampleCrash {
 
     /// Returns the problem's id in the data set, if the sample has reached a breakpoint without a terminal.
     pub fn problem_at_breakpoint(&self) -> Option<&str> {
-        (self.cause == CrashCause::NoDebugger).then_some(&self.source_id)
+        (self.kind == Some(CrashKind::NoDebugger)).then_some(&self.source_id)
     }
 
     fn hint_mending(&self, run: &CrashedRun<'_>) {
@@ -109,22 +96,6 @@ impl SampleCrash {
             run.dir,
             self.name
         );
-    }
-}
-
-impl CrashCause {
-    fn from_message(message: &str) -> Self {
-        let lacks = |part: &&str| message.contains(&format!("'Problem' object has no attribute '{part}'"));
-
-        if message.contains(DEBUGGER_QUIT) {
-            Self::DebuggerQuit
-        } else if message.contains(NO_DEBUGGER) {
-            Self::NoDebugger
-        } else if ["question", "starter_code", "difficulty"].iter().any(lacks) {
-            Self::MissingPart
-        } else {
-            Self::Other
-        }
     }
 }
 

@@ -7,14 +7,13 @@ use std::io::Write;
 use std::path::Path;
 use std::rc::Rc;
 
-use roundhouse_core::views::status::{RunState, StallReason, WorkerView};
+use roundhouse_core::views::status::{IncompleteCause, RunState, StallReason, WorkerView};
 use roundhouse_dataset::quarantine::QuarantineError;
 use roundhouse_dataset::samples::SamplesError;
 use roundhouse_dataset::{DatasetError, SelectionError};
 use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_proto::diagnostic::Hint;
-use roundhouse_proto::token_limit::LIMIT_BEYOND_CREDIT;
-use roundhouse_proto::{ApiFormat, Language};
+use roundhouse_proto::{ApiFormat, KeyRefusalCause, Language};
 use roundhouse_results::files::recording::RecordingStats;
 use roundhouse_results::files::recording::playback::PlaybackError;
 use roundhouse_results::files::results_copy::ResultsCopy;
@@ -304,12 +303,12 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
             let first = names.first().map_or("NAME", String::as_str);
             format!("press Ctrl-C, then choose an endpoint: `{resume} --endpoint {first}`, for instance")
         }
-        StallReason::NoKey { reason, .. } if reason.contains(LIMIT_BEYOND_CREDIT) => {
+        StallReason::NoKey { refusal, .. } if refusal.cause == KeyRefusalCause::LimitBeyondCredit => {
             format!(
                 "add credit, then resume the run with `{resume}`; or start a new run with a lower `--max-tokens`"
             )
         }
-        StallReason::NoKey { reason, .. } if reason.starts_with("402 ") => {
+        StallReason::NoKey { refusal, .. } if refusal.cause == KeyRefusalCause::Credit => {
             format!("add credit, then resume the run with `{resume}`; the answers so far are kept")
         }
         StallReason::NoKey { .. } => key_hints::for_paused_run(servers, resume),
@@ -369,9 +368,10 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
 pub fn retry_hint(state: &RunState, command: &str) -> Option<String> {
     match state {
         RunState::Active | RunState::Paused { .. } | RunState::Complete => None,
-        RunState::Incomplete { reason } if reason == RunState::SHUT_OUT => {
-            Some("correct the method's requests, and start a new run".to_owned())
-        }
+        RunState::Incomplete {
+            cause: IncompleteCause::ShutOut,
+            ..
+        } => Some("correct the method's requests, and start a new run".to_owned()),
         RunState::Incomplete { .. } => Some(format!("retry only the errors with `{command}`")),
         RunState::Cancelled { .. } => Some(format!("resume the unfinished problems with `{command}`")),
     }
@@ -439,7 +439,7 @@ mod tests {
             (
                 StallReason::NoKey {
                     endpoint,
-                    reason: "401".to_owned(),
+                    refusal: roundhouse_proto::KeyRefusal::new("401"),
                 },
                 "fix the key of `deepseek` in `DEEPSEEK_API_KEY`, then resume the run with \
                  `coordinator run --resume d`; the answers so far are kept",

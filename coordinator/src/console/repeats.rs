@@ -20,7 +20,7 @@ pub(super) struct Repeats(Vec<ShownKind>);
 struct ShownKind {
     /// Its topic, without the amounts.
     topic: String,
-    first_text: String,
+    first: Message,
     /// The largest sum that a shown message has named.
     dollars: f64,
     repeats: usize,
@@ -37,7 +37,7 @@ impl Repeats {
             MessageKind::Topic(topic) => topic,
         };
         let topic = without_amounts(topic);
-        let dollars = largest_sum(&message.text);
+        let dollars = message.dollars.unwrap_or(0.0);
 
         if let Some(known) = self.0.iter_mut().find(|known| known.topic == topic) {
             if dollars >= NOTABLE_DOLLARS.max(2.0 * known.dollars) {
@@ -50,7 +50,7 @@ impl Repeats {
         if self.0.len() < KINDS_MAX {
             self.0.push(ShownKind {
                 topic,
-                first_text: message.text.clone(),
+                first: message.clone(),
                 dollars,
                 repeats: 0,
             });
@@ -62,7 +62,7 @@ impl Repeats {
     pub(super) fn into_counts(self) -> Option<Message> {
         let mut lines = String::new();
         for kind in self.0.iter().filter(|kind| kind.repeats > 0) {
-            if let Some(warning) = kind.first_text.strip_prefix("warning: ") {
+            if let Some(warning) = kind.first.warning_text() {
                 lines += &format!(
                     "\n  - {}: {}",
                     counted(kind.repeats, "more time"),
@@ -76,13 +76,6 @@ impl Repeats {
             ))
         })
     }
-}
-
-/// Returns the largest number of dollars in a text, or 0.
-fn largest_sum(text: &str) -> f64 {
-    let sums = text.split_whitespace().filter_map(|word| word.strip_prefix('$'));
-    sums.filter_map(|sum| sum.replace(',', "").parse().ok())
-        .fold(0.0, f64::max)
 }
 
 /// Keeps both ends of a warning, since an exception comes last.
@@ -104,7 +97,8 @@ mod tests {
         let mut repeats = Repeats::default();
         let mut admit = |dollars: f64| {
             let cost = roundhouse_proto::amounts::usd(dollars);
-            repeats.admit(&format!("note: the run takes about {cost}, and 3 more minutes").into())
+            let note = Message::from(format!("note: the run takes about {cost}, and 3 more minutes"));
+            repeats.admit(&note.with_dollars(Some(dollars)))
         };
 
         assert!(admit(0.05));

@@ -12,11 +12,13 @@ use roundhouse_core::ProgressEvent;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunTimes;
-use roundhouse_proto::Failure;
 use roundhouse_proto::diagnostic::Diagnostic;
+use roundhouse_proto::{Failure, Notice};
+use roundhouse_results::sentences::notes::notice_text;
 use roundhouse_runtime::log::{Message, MessageKind};
 
 use super::crashes::SampleCrash;
+use super::messages::kept;
 use super::messages::{note, print_once};
 use super::verbosity::{self, RunOutput};
 use super::warnings::{self, EarlyWarning};
@@ -132,16 +134,24 @@ impl<W: Write> RunPrinter<W> {
         self.bars.print_at_once(line);
     }
 
+    /// Words a notice as a note in the run's language, with at most `chars_max` characters.
+    pub fn note(&self, notice: &Notice, chars_max: usize) -> Message {
+        let text = one_line(&notice_text(notice, self.spec.lang), chars_max);
+        kept(format!("note: {text}")).with_dollars(notice.dollars())
+    }
+
+    /// Like [`Self::note`], for a warning.
+    pub fn warning(&self, notice: &Notice, chars_max: usize) -> Message {
+        Message::warning(one_line(&notice_text(notice, self.spec.lang), chars_max))
+    }
+
     /// Returns the warning about early failures for printing, unless it is empty or has been printed.
-    pub fn unless_warned(&mut self, warning: &str) -> Option<Message> {
+    pub fn unless_warned(&mut self, warning: &str, topic: &str) -> Option<Message> {
         if warning.is_empty() || self.early_warning == EarlyWarning::Printed {
             return None;
         }
         self.early_warning = EarlyWarning::Printed;
 
-        // Only the text comes from the coordinator. It ends with the commonest message, which is the caveat's topic.
-        let text = warning.lines().next().unwrap_or_default();
-        let topic = text.split_once("): ").map_or(text, |(_, message)| message);
         Some(Message::warning(warning).with_kind(MessageKind::Topic(topic.to_owned())))
     }
 

@@ -18,10 +18,7 @@ use roundhouse_tests::run_fixture::Fixture;
 const RUN_DIR: &str = "baseline_outputs/run_20260209_153045";
 
 fn failed(message: &str) -> Result<bool, Failure> {
-    Err(Failure {
-        class: FailureClass::Model,
-        message: message.to_owned(),
-    })
+    Err(Failure::new(FailureClass::Model, message.to_owned()))
 }
 
 fn with_cost(fixture: &Fixture) -> RunStatistics {

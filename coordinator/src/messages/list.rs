@@ -15,7 +15,7 @@ pub struct MessageList {
 pub type MessageReceiver = fn(&mut MessageList);
 
 /// One item of a [`MessageList`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Entry {
     /// A message with its label.
     Message(Message),

@@ -16,6 +16,7 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 /// The environment variable that sets the format.
 const FORMAT: &str = "ROUNDHOUSE_LOG_FORMAT";
+const WARNING_LABEL: &str = "warning: ";
 
 /// The format of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,7 +41,7 @@ fn format(named: Option<&str>) -> Result<LogFormat, FormatError> {
 }
 
 /// A user-facing message. Plain text converts to a message with the level `Info`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Message {
     /// The level that the message has in a JSON log.
     pub level: Level,
@@ -48,6 +49,8 @@ pub struct Message {
     pub text: String,
     /// What a terminal takes for a repeat of it.
     pub kind: MessageKind,
+    /// The cost that it announces, in dollars. A repeat with a much higher cost is shown too.
+    pub dollars: Option<f64>,
 }
 
 /// Decides whether a terminal shows a message about a run.
@@ -80,6 +83,7 @@ impl Message {
             level,
             text,
             kind: MessageKind::Ordinary,
+            dollars: None,
         }
     }
 
@@ -89,9 +93,20 @@ impl Message {
         Self { kind, ..self }
     }
 
+    /// Sets the cost that the message announces.
+    #[must_use]
+    pub fn with_dollars(self, dollars: Option<f64>) -> Self {
+        Self { dollars, ..self }
+    }
+
+    /// Returns the text after the label, if this is a warning.
+    pub fn warning_text(&self) -> Option<&str> {
+        self.text.strip_prefix(WARNING_LABEL)
+    }
+
     /// Creates a warning, and adds the label `warning: ` to its text.
     pub fn warning(text: impl Display) -> Self {
-        Self::new(Level::Warn, format!("warning: {text}"))
+        Self::new(Level::Warn, format!("{WARNING_LABEL}{text}"))
     }
 
     /// Creates an error message, and adds the label `error: ` to its text.

@@ -74,6 +74,8 @@ pub struct CallEnd {
     pub is_broken: bool,
     /// Why the call is broken.
     pub error: Option<String>,
+    /// Whether `error` already names the flag that helps.
+    pub has_remedy: bool,
     /// How the tokens of the answer arrived, if an answer has begun.
     pub visibility: Option<OutputVisibility>,
     /// Set if the call backs off, and its session can give up its slot meanwhile.

@@ -9,7 +9,7 @@ use crate::digest::{Digest, Payload};
 use crate::evaluation::Isolation;
 use crate::ids::{CoordinatorId, JobId, JobKind, LeaseId, ProcessId, RunId, WorkerId};
 use crate::limits::Limits;
-use crate::work::{Failure, FailureClass, Role};
+use crate::work::{FailureClass, Role};
 
 same_words!(Role { Gen, Eval });
 same_words!(Isolation {
@@ -103,9 +103,4 @@ message!(Limits {
     output_bytes,
     processes: number,
     call_cpu_ms,
-});
-
-message!(Failure {
-    class: choice(FailureClass),
-    message: reason,
 });

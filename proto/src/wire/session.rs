@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::bounds::{PARAMETERS_MAX_BYTES, SPEAKERS_MAX, TEMPERATURE_MAX};
+use super::bounds::{NOTES_MAX, PARAMETERS_MAX_BYTES, SPEAKERS_MAX, TEMPERATURE_MAX};
 use super::fields::{number_of, same_words};
 use super::languages::custom_id;
 use super::{FieldReader, WireError, v1};
 use crate::external_method::{ExternalMethod, MethodCrash, MethodEnding, MethodId};
 use crate::extraction::{ExtractionRule, ExtractionVersion};
+use crate::old_sentences;
 use crate::reported_model::ReportedModel;
 use crate::session::{
     CallRules, FinalChoice, FinishReason, GenerationOutcome, ProgramRules, RepeatRules, Sampling,
@@ -264,15 +265,28 @@ impl TryFrom<v1::SessionEvent> for SessionEvent {
     type Error = WireError;
     fn try_from(wire: v1::SessionEvent) -> Result<Self, WireError> {
         let fields = FieldReader::new("SessionEvent");
-        let event = fields.oneof("event", wire.event)?;
+        let event = fields.oneof("event", wire.event.map(with_typed_remarks))?;
         let ending = fields.optional("method_ended", wire.method_ended)?;
         Ok(ending.map_or(event, Self::MethodEnded))
     }
 }
 
+/// Turns the sentences in an old outbox into remarks.
+fn with_typed_remarks(mut event: v1::session_event::Event) -> v1::session_event::Event {
+    use v1::session_event::Event;
+
+    let typed = |sentence: &String| v1::Remark::from(old_sentences::remark(sentence));
+    match &mut event {
+        Event::Said(said) => said.remarks.extend(said.old_sentences.iter().map(typed)),
+        Event::Finished(outcome) => outcome.notes.extend(outcome.old_sentences.iter().map(typed)),
+        Event::TestRequest(_) | Event::RoundEnd(_) | Event::CallsInFlight(_) | Event::FilesRead(_) => {}
+    }
+    event
+}
+
 oneof! {
     SessionEvent as session_event::Event, wrapping Finished, writing MethodEnded as SessionEvent::CallsInFlight { n: 0 };
-    Said(Said {
+    Said(Said, without old_sentences {
         speaker: choice(Speaker),
         round: number,
         ask: number,
@@ -282,7 +296,7 @@ oneof! {
         finish: choice(FinishReason),
         usage: optional(part),
         duration_ms,
-        remarks: notes,
+        remarks: each(NOTES_MAX),
         unaccounted: number,
         reused,
         parameters: parameters,
@@ -314,11 +328,11 @@ oneof! {
 }
 
 message! {
-    GenerationOutcome {
+    GenerationOutcome, without old_sentences {
         program: optional(part),
         stop_reason: choice(StopReason),
         patched: notes,
-        notes: notes,
+        notes: each(NOTES_MAX),
         unaccounted: number,
     }
 }

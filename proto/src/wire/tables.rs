@@ -9,22 +9,27 @@
 ///
 /// By default, the domain type is the struct with the same name and fields as the message. To override this, write `as
 /// TYPE => { VALUE }`, which specifies the type and how to build it from the wire fields. `with version` adds a blob's
-/// version field.
+/// version field. The field after `without` is only in stored messages, so it is written empty, and is not read here.
 macro_rules! message {
-    ($name:ident $(with $version:ident)? { $($field:ident $(: $form:ident $(($($argument:tt)+))?)?),+ $(,)? }) => {
+    (
+        $name:ident $(with $version:ident)? $(, without $former:ident)?
+        { $($field:ident $(: $form:ident $(($($argument:tt)+))?)?),+ $(,)? }
+    ) => {
         message!(
-            $name $(with $version)? { $($field $(: $form $(($($argument)+))?)?),+ }
+            $name $(with $version)? $(, without $former)? { $($field $(: $form $(($($argument)+))?)?),+ }
             as $name => { $name { $($field),+ } }
         );
     };
     (
-        $name:ident $(with $version:ident)? { $($field:ident $(: $form:ident $(($($argument:tt)+))?)?),+ $(,)? }
+        $name:ident $(with $version:ident)? $(, without $former:ident)?
+        { $($field:ident $(: $form:ident $(($($argument:tt)+))?)?),+ $(,)? }
         as $domain:ty => { $($value:tt)+ }
     ) => {
         impl From<$domain> for v1::$name {
             fn from($($value)+: $domain) -> Self {
                 Self {
                     $($version: $crate::wire::BLOB_VERSION,)?
+                    $($former: Default::default(),)?
                     $($field: write_field!($field $($form $(($($argument)+))?)?),)+
                 }
             }
@@ -52,7 +57,7 @@ macro_rules! oneof {
     (
         $domain:ident as $module:ident::$oneof:ident $(, wrapping $wrapper:ident)* $(, writing $outside:ident as $placeholder:expr)?;
         $(
-            $variant:ident($message:ident { $($field:ident $(: $form:ident $(($($argument:tt)+))?)?),* $(,)? })
+            $variant:ident($message:ident $(, without $former:ident)? { $($field:ident $(: $form:ident $(($($argument:tt)+))?)?),* $(,)? })
             $(=> { $($value:tt)+ })?,
         )*
     ) => {
@@ -63,6 +68,7 @@ macro_rules! oneof {
                     $($domain::$outside(_) => $placeholder.into(),)?
                     $(variant_value!($domain::$variant { $($field)* } $($($value)+)?) => {
                         Self::$variant(v1::$message {
+                            $($former: Default::default(),)?
                             $($field: write_field!($field $($form $(($($argument)+))?)?),)*
                         })
                     })*
@@ -78,7 +84,7 @@ macro_rules! oneof {
                     $(Wire::$wrapper(part) => FieldReader::variant(stringify!($wrapper), |_| {
                         part.try_into().map($domain::$wrapper)
                     }),)*
-                    $(Wire::$variant(v1::$message { $($field),* }) => FieldReader::variant(stringify!($variant), |_fields| {
+                    $(Wire::$variant(v1::$message { $($former: _,)? $($field),* }) => FieldReader::variant(stringify!($variant), |_fields| {
                         $(let $field = read_field!(_fields, $field, $field $(, $form $(($($argument)+))?)?);)*
                         Ok(variant_value!($domain::$variant { $($field)* } $($($value)+)?))
                     }),)*

@@ -1,6 +1,7 @@
 //! Formats numbers: seconds, percentages, thousands separators and byte sizes.
 
 use roundhouse_proto::amounts::SIZES;
+pub use roundhouse_proto::amounts::thousands;
 
 /// Formats centiseconds as seconds with two decimal places, such as `900.45`.
 pub fn seconds(centiseconds: u64) -> String {
@@ -37,19 +38,6 @@ pub fn ratio(dividend: f64, divisor: f64) -> f64 {
 /// Formats points to the millionth in which they are counted, without trailing zeros.
 pub fn points(points: f64) -> String {
     ((points * 1e6).round() / 1e6).to_string()
-}
-
-/// Formats a number with thousands separators, such as `1,234,567`.
-pub fn thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let mut grouped = String::with_capacity(digits.len() * 4 / 3);
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(digit);
-    }
-    grouped
 }
 
 /// Formats a byte count with its unit, such as `12 B`, `1.5 KiB` or `12.0 MiB`.

@@ -257,10 +257,16 @@ impl Lab {
                 match command {
                     Command::Send { link, msg } => self.receive(link, msg),
                     Command::Notify {
-                        progress: ProgressEvent::Retried { reason: line, .. } | ProgressEvent::Notice(line),
+                        progress: ProgressEvent::Retried { reason, .. },
                         ..
                     } => {
-                        self.outcome.console.insert(line);
+                        self.outcome.console.insert(reason);
+                    }
+                    Command::Notify {
+                        progress: ProgressEvent::Notice(notice),
+                        ..
+                    } => {
+                        self.outcome.console.insert(notice.to_string());
                     }
                     _ => {}
                 }

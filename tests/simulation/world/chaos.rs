@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use roundhouse_core::record::UserPause;
 use roundhouse_core::{Event, LinkId};
-use roundhouse_proto::{JobKind, RunId};
+use roundhouse_proto::{CancelCause, JobKind, RunId};
 use strum::VariantArray;
 
 use super::World;
@@ -283,7 +283,7 @@ impl World {
                     self.handle(Event::CancelRequested {
                         run,
                         reason,
-                        cause: None,
+                        cause: CancelCause::Other,
                     });
                 }
             }

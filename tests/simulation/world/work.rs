@@ -2,7 +2,9 @@
 
 use roundhouse_core::Event;
 use roundhouse_proto::link::{JobResult, WorkerMsg};
-use roundhouse_proto::{Audit, Failure, FailureClass, JobId, JobKind, LeaseId, SessionEvent, Usage};
+use roundhouse_proto::{
+    Audit, Failure, FailureClass, JobId, JobKind, KeyRefusal, LeaseId, SessionEvent, Usage,
+};
 
 use super::World;
 use crate::simulation::ledger::{CallFate, CallKey};
@@ -130,7 +132,10 @@ impl World {
                 let reason = reason.clone();
                 self.send_up(i, |link| Event::Received {
                     link,
-                    msg: WorkerMsg::EndpointUnusable { endpoint, reason },
+                    msg: WorkerMsg::EndpointUnusable {
+                        endpoint,
+                        refusal: KeyRefusal::new(reason),
+                    },
                 });
             }
             return self.give_back(i, lease, reason, 0);

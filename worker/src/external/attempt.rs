@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{
-    ExternalMethod, Failure, FailureClass, FinishReason, GenerationOutcome, MethodCrash, MethodEnding,
-    Payload, RunId, SessionEvent, Speaker, StopReason,
+    ErrorCause, ExternalMethod, Failure, FailureClass, FinishReason, GenerationOutcome, MethodCrash,
+    MethodEnding, Payload, Remark, RunId, SessionEvent, Speaker, StopReason,
 };
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
@@ -194,29 +194,31 @@ impl<'a> MethodAttempt<'a> {
             Ok(Ok(_)) | Err(_) => None,
         };
 
-        let (class, event) = match ended {
+        let (class, cause, event) = match ended {
             // The method may have given up because of a rate limit. The next attempt gets the stored replies at once.
             Ok(Ok(answer))
                 if session.has_step(StepClaim::Abandoned) && code_of(&answer, self.task).is_none() =>
             {
                 let event = "stopped waiting for a call or a test run, and printed no program";
-                (FailureClass::InfraRetry, event.to_owned())
+                (FailureClass::InfraRetry, ErrorCause::Loss, event.to_owned())
             }
             Ok(Ok(answer)) => return self.finish(&answer, session, remains, port).await,
-            Ok(Err(error)) if error.is_transient() => (FailureClass::InfraRetry, error.to_string()),
+            Ok(Err(error)) if error.is_transient() => {
+                (FailureClass::InfraRetry, error.cause(), error.to_string())
+            }
             // Its client may have timed out. A restart helps only a method that repeats its requests: any other would
             // pay for new calls each time.
             Ok(Err(error))
                 if session.has_step(StepClaim::Abandoned) && !session.has_step(StepClaim::Stored) =>
             {
                 let event = format!("stopped waiting for a call or a test run, and {error}");
-                (FailureClass::InfraRetry, event)
+                (FailureClass::InfraRetry, ErrorCause::Loss, event)
             }
-            Ok(Err(error)) => (FailureClass::Job, error.to_string()),
+            Ok(Err(error)) => (FailureClass::Job, error.cause(), error.to_string()),
             Err(SessionStop::Timeout) => {
                 let seconds = self.method.timeout_ms.div_ceil(1_000);
                 let event = format!("did not end within {seconds} s (`--method-timeout`)");
-                (FailureClass::Job, event)
+                (FailureClass::Job, ErrorCause::Crash, event)
             }
             // The worker's goodbye returns the job. If it were returned earlier, this worker might get it again.
             Err(SessionStop::WorkerExit) => return std::future::pending().await,
@@ -229,6 +231,7 @@ impl<'a> MethodAttempt<'a> {
 
         let fault = MethodFault {
             class,
+            cause,
             name: &self.method.id.name,
             is_function: self.method.id.function.is_some(),
             event,
@@ -263,7 +266,7 @@ impl<'a> MethodAttempt<'a> {
         outcome.unaccounted = session.unaccounted;
         // A method may well give up after a reply that was cut off or refused.
         if remains.has_returned_none && outcome.stop_reason == StopReason::NoCode {
-            outcome.notes.push(RETURNED_NONE.to_owned());
+            outcome.notes.push(Remark::other(RETURNED_NONE));
         }
 
         if remains.had_ending || remains.counts.refused > 0 {
@@ -286,26 +289,26 @@ impl<'a> MethodAttempt<'a> {
         answer: &str,
         session: &MethodSession<'s, M, P>,
         counts: &RequestCounts,
-    ) -> Vec<String> {
+    ) -> Vec<Remark> {
         let mut notes = Vec::new();
         if session.has_step(StepClaim::Stored) {
-            notes.push(DIVERGED.to_owned());
+            notes.push(Remark::other(DIVERGED));
         }
         if session.has_step(StepClaim::Abandoned) {
-            notes.push(ABANDONED.to_owned());
+            notes.push(Remark::other(ABANDONED));
         }
         if session.has_lacked_tests {
-            notes.push(NO_TESTS.to_owned());
+            notes.push(Remark::other(NO_TESTS));
         }
 
         if let Some(refusal) = &counts.first_refusal {
-            notes.push(format!(
+            notes.push(Remark::other(format!(
                 "the endpoint refused a request of the method with `{}`",
                 refusal.code
-            ));
+            )));
         }
         if self.method.id.function.is_none() && has_several_programs(answer, &session.replies(), self.task) {
-            notes.push(ExternalMethod::SEVERAL_PROGRAMS.to_owned());
+            notes.push(Remark::SeveralPrograms);
         }
         notes
     }

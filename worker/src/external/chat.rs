@@ -2,8 +2,8 @@
 
 use hyper::StatusCode;
 use roundhouse_proto::{
-    Digest, ExternalMethod, FinishReason, REASONING_MAX_TOKENS, RepeatRules, Sampling, SessionSettings,
-    Speaker, Usage,
+    Digest, ExternalMethod, FinishReason, REASONING_MAX_TOKENS, Remark, RepeatRules, Sampling,
+    SessionSettings, Speaker, Usage,
 };
 use roundhouse_runtime::http_server::{HttpReply, http_reply};
 use serde::de::DeserializeOwned;
@@ -33,7 +33,7 @@ pub(super) struct ChatRequest {
     /// The number of choices. Each is a separate model call, since most APIs return only one.
     pub(super) choice_count: u32,
     /// Notes on how the calls differ from the request.
-    pub(super) remarks: Vec<String>,
+    pub(super) remarks: Vec<Remark>,
     /// The role that the method named, if it is no speaker's name.
     pub(super) role: Option<String>,
     pub(super) format: ReplyFormat,
@@ -95,9 +95,9 @@ impl ChatRequest {
         let limit_max = highest_token_limit(settings);
         if sampling.max_tokens > limit_max {
             sampling.max_tokens = limit_max;
-            remarks.push(format!(
-                "the method asks for more than {limit_max} tokens; to allow that, raise `--max-tokens`"
-            ));
+            remarks.push(Remark::LoweredForMethod {
+                tokens: limit_max.into(),
+            });
         }
 
         let (system, conversation) = split_instructions(&messages);

@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use roundhouse_proto::text::last_chars;
-use roundhouse_proto::{Failure, FailureClass};
+use roundhouse_proto::{CrashKind, ErrorCause, Failure, FailureClass};
 use roundhouse_runtime::log::Message;
 use roundhouse_text::line::one_line;
 use rustix::process::Signal;
@@ -36,10 +36,11 @@ static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
 /// A method's process that has crashed or hung.
 pub(super) struct MethodFault<'a> {
     pub(super) class: FailureClass,
+    pub(super) cause: ErrorCause,
     /// The method's name.
     pub(super) name: &'a str,
     pub(super) is_function: bool,
-    /// What happened to it. Comparisons recognise a crash by the first words.
+    /// What happened to it.
     pub(super) event: String,
     /// Set if it ended by itself.
     pub(super) status: Option<ExitStatus>,
@@ -67,7 +68,14 @@ impl MethodFault<'_> {
         if !is_explained && let Some(line) = stderr.lines().next_back() {
             message += &format!("; its standard error ends with: {}", one_line(line, QUOTED_CHARS));
         }
-        Failure::new(self.class, message)
+        let failure = Failure::new(self.class, message);
+        if self.cause != ErrorCause::Crash {
+            return failure;
+        }
+        let kind = self
+            .exception()
+            .and_then(|traceback| CrashKind::from_exception(traceback.ending));
+        failure.into_crash(kind)
     }
 
     /// Returns everything that the method printed, and what became of it.

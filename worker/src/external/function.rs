@@ -16,11 +16,6 @@ use tokio::process::Command;
 
 use super::installed::InstalledMethod;
 
-/// How the runner's last line begins if a function reaches a breakpoint without a terminal.
-pub const NO_DEBUGGER: &str = "NoDebugger: ";
-/// How that line begins if the user quits the debugger.
-pub const DEBUGGER_QUIT: &str = "DebuggerQuit: ";
-
 const RUNNER: &str = include_str!("roundhouse_method.py");
 const RUNNER_FILE: &str = "roundhouse_method.py";
 const PRELOADER: &str = include_str!("roundhouse_preload.py");

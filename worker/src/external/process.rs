@@ -5,6 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use roundhouse_proto::ErrorCause;
 use roundhouse_proto::wire::TEXT_MAX_BYTES;
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -76,6 +77,14 @@ impl ProcessError {
         match self {
             Self::Status(status) => Some(*status),
             Self::Io(_) | Self::TooLong | Self::ReturnedTooMuch | Self::NotReturned => None,
+        }
+    }
+
+    /// Returns who is at fault if no attempt succeeds.
+    pub(super) fn cause(&self) -> ErrorCause {
+        match self {
+            Self::Io(_) => ErrorCause::Loss,
+            Self::TooLong | Self::ReturnedTooMuch | Self::NotReturned | Self::Status(_) => ErrorCause::Crash,
         }
     }
 

@@ -4,7 +4,7 @@
 //! and test results from the other events.
 
 use hyper::StatusCode;
-use roundhouse_proto::external_method::{EMPTY_LOG, LOG_HEADING};
+use roundhouse_proto::file_marks::{EMPTY_LOG, LOG_HEADING, METHOD_REPORT};
 use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{Digest, Payload, SessionEvent};
 use serde::Deserialize;
@@ -58,7 +58,8 @@ impl MethodRounds {
             ));
         }
 
-        Ok(self.end(&answer, "The method reported this program.", passed, task))
+        let report = format!("{METHOD_REPORT} reported this program.");
+        Ok(self.end(&answer, &report, passed, task))
     }
 
     /// Like [`Self::report`], for the method's answer, whose round must be the last one.

@@ -24,7 +24,8 @@ use roundhouse_answers::extraction::UNSEPARATED;
 use roundhouse_answers::patch::PatchedProgram;
 use roundhouse_proto::{
     Case, Digest, EvaluationReport, FinalChoice, FinishReason, GenerateWork, GenerationOutcome, Payload,
-    ProblemParts, SessionEvent, SessionSettings, Speaker, StopReason, TaskType, TestSet, TesterMode, Verdict,
+    ProblemParts, Remark, SessionEvent, SessionSettings, Speaker, StopReason, TaskType, TestSet, TesterMode,
+    Verdict,
 };
 use strum::VariantArray;
 
@@ -173,7 +174,7 @@ pub struct GenerationSession {
     /// The number of public examples that each round's program passed. Empty if the last program is always taken as the
     /// final one.
     public_passed: BTreeMap<u32, usize>,
-    notes: Vec<String>,
+    notes: Vec<Remark>,
     /// The number of reasoning tokens in the last response.
     reasoning_tokens: u64,
     /// Whether the last response has raised the limit, so that the current call repeats it.
@@ -299,11 +300,11 @@ impl GenerationSession {
 
         let mut remarks = reply.remarks;
         if answer.is_unseparated {
-            remarks.push(UNSEPARATED.to_owned());
+            remarks.push(Remark::other(UNSEPARATED));
         }
         let left_out = std::mem::take(&mut self.left_out);
         if left_out > 0 {
-            remarks.push(left_out_remark(left_out));
+            remarks.push(Remark::other(left_out_remark(left_out)));
         }
 
         let unaccounted = reply.unaccounted + std::mem::take(&mut self.unaccounted);
@@ -414,7 +415,7 @@ impl GenerationSession {
             .count();
         if lost > 0 {
             let note = format!("tests, round {round}: cases that could not be judged: {lost}");
-            self.notes.push(note);
+            self.notes.push(Remark::other(note));
         }
     }
 
@@ -617,7 +618,8 @@ impl GenerationSession {
     }
 
     fn note(&mut self, speaker: Speaker, round: u32, what: &str) {
-        self.notes.push(format!("{speaker}, round {round}: {what}"));
+        self.notes
+            .push(Remark::other(format!("{speaker}, round {round}: {what}")));
     }
 
     fn out_of_turn(&self, given: &'static str) -> SessionError {

@@ -556,11 +556,11 @@ impl Link {
         let mut opening = Vec::new();
         for offer in &connection.hello.endpoints {
             if offer.unusable.is_none()
-                && let Some(reason) = table.unusable.get(&offer.name)
+                && let Some(refusal) = table.unusable.get(&offer.name)
             {
                 opening.push(WorkerMsg::EndpointUnusable {
                     endpoint: offer.name.clone(),
-                    reason: reason.clone(),
+                    refusal: refusal.clone(),
                 });
             }
         }

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use roundhouse_proto::link::{JobGrant, RunningLease, WorkerMsg};
 use roundhouse_proto::work::Priority;
-use roundhouse_proto::{JobId, LeaseId, MethodId, Role, Work};
+use roundhouse_proto::{JobId, KeyRefusal, LeaseId, MethodId, Role, Work};
 use tokio::sync::{mpsc, watch};
 
 use super::{LeaseUpdates, PREFETCH};
@@ -42,7 +42,7 @@ pub(super) struct JobTable {
     /// Whether the coordinator has ordered the worker to finish its jobs and exit. The order can be revoked.
     pub(super) is_drained: bool,
     /// The disabled endpoints, each with the reason.
-    pub(super) unusable: BTreeMap<String, String>,
+    pub(super) unusable: BTreeMap<String, KeyRefusal>,
     /// The external methods as of the last check, if there has been one.
     pub(super) methods: Option<Vec<MethodId>>,
 }

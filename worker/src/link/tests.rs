@@ -169,7 +169,7 @@ fn serve(socket: &Path, links: mpsc::Sender<MockConnection>, gate: Arc<Semaphore
 fn offer(unusable: Option<&str>) -> EndpointOffer {
     EndpointOffer {
         name: "far".to_owned(),
-        unusable: unusable.map(str::to_owned),
+        unusable: unusable.map(KeyRefusal::new),
         server: None,
         command: None,
         has_key: false,
@@ -306,10 +306,7 @@ fn grant(seq: u64) -> JobGrant {
 }
 
 fn result(seq: u64) -> WorkerMsg {
-    let failure = Failure {
-        class: FailureClass::Job,
-        message: "no".to_owned(),
-    };
+    let failure = Failure::new(FailureClass::Job, "no");
     WorkerMsg::Result {
         job: job(seq),
         lease: lease(seq),
@@ -453,7 +450,7 @@ async fn releasing_excess_jobs_frees_no_slots() {
 fn unusable() -> WorkerMsg {
     WorkerMsg::EndpointUnusable {
         endpoint: "far".to_owned(),
-        reason: "401".to_owned(),
+        refusal: KeyRefusal::new("401"),
     }
 }
 
@@ -474,7 +471,7 @@ async fn disabled_endpoint_is_reported_before_returning_job() {
     let mut side = bench.next_link().await;
     side.welcome().await;
     bench.grant(&side, 1..2).await;
-    bench.link.disable_endpoint("far", "401").await;
+    bench.link.disable_endpoint("far", &KeyRefusal::new("401")).await;
     bench
         .link
         .return_job(lease(1), JobReturn::new("401".to_owned(), 2))
@@ -501,7 +498,7 @@ async fn disabled_endpoint_is_reported_first_after_reconnect() {
     };
     assert_eq!(hello.endpoints, [offer(None)]);
     // Disable the endpoint after the hello message is sent, but before the welcome message opens the connection.
-    bench.link.disable_endpoint("far", "401").await;
+    bench.link.disable_endpoint("far", &KeyRefusal::new("401")).await;
     bench
         .link
         .return_job(lease(1), JobReturn::new("401".to_owned(), 2))

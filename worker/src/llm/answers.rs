@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use roundhouse_proto::{Digest, FinishReason, REASONING_MAX_TOKENS, RemarkForm, ReportedModel};
+use roundhouse_proto::{Digest, FinishReason, REASONING_MAX_TOKENS, Remark, ReportedModel};
 use serde::{Deserialize, Serialize};
 
 use crate::llm::checkpoint::CheckpointStamp;
@@ -17,7 +17,7 @@ use crate::llm::reasoning::has_lacked_quota;
 use crate::llm::relayed::raw;
 use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
 
-/// Version of the file format and of the cache key.
+/// Part of every cache key. With another value, all cached answers would be paid for again.
 const VERSION: u32 = 1;
 /// The note on an answer that an older release has cached.
 const FORMER_LIMIT: &str = "some cached answers were cut off at the 32,768 tokens of an earlier release; to ask for all \
@@ -201,8 +201,8 @@ impl<M> CachingModel<'_, M> {
         let cached = cached.filter(is_usable)?;
 
         let mut reply = cached.reply.clone();
-        if reply.finish == FinishReason::Length && RemarkForm::LOWERED_TO_FIT.is_among(&reply.remarks) {
-            reply.remarks.push(LOWERED_LIMIT.to_owned());
+        if reply.finish == FinishReason::Length && reply.remarks.iter().any(Remark::is_lowered_to_fit) {
+            reply.remarks.push(Remark::other(LOWERED_LIMIT));
         }
 
         self.claim(cache_key, cached).await;
@@ -223,7 +223,7 @@ impl<M> CachingModel<'_, M> {
         if let Some(mut reply) = self.reply_under_former_rule(&low_call).await {
             // Asking only for the cut-off answers again would favour short ones.
             if reply.finish == FinishReason::Length {
-                reply.remarks.push(FORMER_LIMIT.to_owned());
+                reply.remarks.push(Remark::other(FORMER_LIMIT));
             }
             return Some(reply);
         }

@@ -5,7 +5,7 @@
 //! further ones. vLLM and SGLang take them from the model's `generation_config.json`, and llama.cpp has its own. A
 //! repetition penalty changes the answer even at temperature 0.
 
-use roundhouse_proto::{Failure, FailureClass, FinishReason, SessionSettings};
+use roundhouse_proto::{Failure, FailureClass, FinishReason, Remark, SessionSettings};
 use serde_json::{Map, Value, json};
 
 use crate::llm::remote::RemoteModel;
@@ -58,7 +58,7 @@ impl<M: LanguageModel> ProtocolModel<'_, M> {
                 reply.unaccounted += unaccounted;
             }
             Some(_) => {}
-            None => reply.remarks.push(UNRECOGNISED.to_owned()),
+            None => reply.remarks.push(Remark::other(UNRECOGNISED)),
         }
         Ok(reply)
     }

@@ -1,7 +1,7 @@
 //! Raises the token limit of a model that reasons, for built-in and external methods alike.
 //!
 //! [`roundhouse_proto::token_limit`] has the rule. An answer that raises the limit comes back with
-//! [`RemarkForm::RAISED_LIMIT`]. Its session stores it, since it is paid for, and then makes the same call again.
+//! [`Remark::RaisedLimit`]. Its session stores it, since it is paid for, and then makes the same call again.
 //!
 //! A worker checks whether the model reasons only if a cut-off answer has no sign of it, and remembers the result for the
 //! run. If the check fails, the cut-off answer counts, with a remark.
@@ -14,9 +14,8 @@ use roundhouse_answers::extraction::without_thinking;
 use roundhouse_proto::lru_cache::LruCache;
 use roundhouse_proto::token_limit::sent_limit;
 use roundhouse_proto::{
-    Digest, ExtractionVersion, FinishReason, REASONING_MAX_TOKENS, RemarkForm, RunId, SessionSettings,
+    Digest, ExtractionVersion, FinishReason, REASONING_MAX_TOKENS, Remark, RunId, SessionSettings,
 };
-use roundhouse_text::number::thousands;
 use tokio::sync::OnceCell;
 
 use crate::llm::remote::{RemoteModel, is_cut_off_by_account};
@@ -77,7 +76,7 @@ impl ModelCall {
 impl ModelReply {
     /// Whether the session must set this answer aside, and make its call again.
     pub(crate) fn has_raised_limit(&self) -> bool {
-        RemarkForm::RAISED_LIMIT.is_among(&self.remarks)
+        self.remarks.iter().any(Remark::is_raised_limit)
     }
 
     /// Estimates the output of a whole answer that has reasoning but no usage. A budget would otherwise count its limit.
@@ -162,8 +161,9 @@ impl<M: LanguageModel> LanguageModel for RaisingModel<'_, M> {
         };
         if needs_repeat {
             self.raised_models.lock().insert(call.model.clone());
-            // The coordinator keeps only the first remarks of a long list.
-            let remark = RemarkForm::RAISED_LIMIT.about(&thousands(range.high.into()));
+            let remark = Remark::RaisedLimit {
+                tokens: range.high.into(),
+            };
             reply.remarks.insert(0, remark);
         }
         Ok(reply)
@@ -213,7 +213,7 @@ impl<M> RaisingModel<'_, M> {
         // Another answer may have shown reasoning meanwhile.
         let reasons = self.findings.finding(self.run, &call.model).get() == Some(&Some(true));
         if !reasons && checked.is_none() {
-            reply.remarks.push(UNCHECKED.to_owned());
+            reply.remarks.push(Remark::other(UNCHECKED));
         }
         reasons
     }

@@ -4,7 +4,7 @@
 //! Responses are looked up by role (analyst, coder or tester), round and attempt, never by prompt. If the prompt has
 //! changed, the recorded response is still returned, with a note about the change.
 
-use roundhouse_proto::{Digest, Failure, FailureClass, RecordedCall, Recording, StopReason};
+use roundhouse_proto::{Digest, Failure, FailureClass, RecordedCall, Recording, Remark, StopReason};
 
 use crate::llm::{CallError, LanguageModel, ModelCall, ModelReply, SessionInterruption};
 
@@ -29,7 +29,7 @@ impl LanguageModel for Recording {
 
         let mut remarks = Vec::new();
         if Digest::compute(call.prompt().as_bytes()) != recorded.prompt {
-            remarks.push(OTHER_PROMPT.to_owned());
+            remarks.push(Remark::other(OTHER_PROMPT));
         }
 
         Ok(ModelReply {
@@ -96,7 +96,7 @@ mod tests {
             reasoning: Some("thought".to_owned()),
             usage: Some(USAGE),
             finish: FinishReason::Length,
-            remarks: remarks.iter().map(|remark| (*remark).to_owned()).collect(),
+            remarks: remarks.iter().map(|remark| Remark::other(*remark)).collect(),
             parameters: String::new(),
             unaccounted: 0,
             tool_calls: Vec::new(),
@@ -145,10 +145,7 @@ mod tests {
                 "nothing is recorded for coder, round 1, asked again",
             ),
         ] {
-            let failure = Failure {
-                class: FailureClass::Job,
-                message: message.to_owned(),
-            };
+            let failure = Failure::new(FailureClass::Job, message.to_owned());
             assert_eq!(
                 recorded(None).call(&ask(speaker, round, again)).await,
                 Err(CallError::Interrupted(SessionInterruption::Failed {

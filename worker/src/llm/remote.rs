@@ -20,7 +20,7 @@ use fault::{OutageCause, RequestFailure};
 use parking_lot::Mutex;
 use reqwest::Client;
 use roundhouse_proto::link::{EndpointOffer, endpoint_of};
-use roundhouse_proto::{ApiFormat, Digest, ReportedModel, Usage};
+use roundhouse_proto::{ApiFormat, Digest, KeyRefusal, Remark, ReportedModel, Usage};
 use roundhouse_runtime::endpoint::{BaseUrl, TokenTimeoutFlags};
 use roundhouse_runtime::log::Message;
 use tokio::sync::watch;
@@ -119,7 +119,7 @@ pub struct RemoteModel {
     learnt: Mutex<BTreeMap<String, RequestAdaptation>>,
     list: model_list::ModelList,
     /// The reason why this worker disabled the endpoint, or `None` while it is enabled.
-    unusable: watch::Sender<Option<String>>,
+    unusable: watch::Sender<Option<KeyRefusal>>,
     /// When the last warning about failing calls was logged.
     warned: Mutex<Option<Instant>>,
     /// The request metrics of this endpoint.
@@ -198,16 +198,16 @@ impl RemoteModel {
     }
 
     /// Returns the reason why this worker disabled the endpoint, or `None` while it is enabled.
-    pub fn unusable(&self) -> Option<String> {
+    pub fn unusable(&self) -> Option<KeyRefusal> {
         self.unusable.borrow().clone()
     }
 
     /// Stops all calls to the endpoint until this worker restarts, including calls that are waiting to retry. Only the
     /// first reason is kept. Returns true if the endpoint was not already disabled.
-    pub fn disable(&self, reason: &str) -> bool {
+    pub fn disable(&self, refusal: &KeyRefusal) -> bool {
         self.unusable.send_if_modified(|unusable| {
             let is_first = unusable.is_none();
-            unusable.get_or_insert_with(|| reason.to_owned());
+            unusable.get_or_insert_with(|| refusal.clone());
             is_first
         })
     }
@@ -294,7 +294,7 @@ impl RemoteModel {
     }
 
     /// Returns a note for the user if the server truncated the prompt, or `None` if it read the entire prompt.
-    fn remark_on_cut_prompt(&self, call: &ModelCall, usage: Option<Usage>) -> Option<String> {
+    fn remark_on_cut_prompt(&self, call: &ModelCall, usage: Option<Usage>) -> Option<Remark> {
         let usage = usage.filter(|usage| prompt_loss::is_cut(&call.messages, *usage))?;
 
         let mut is_new = false;
@@ -309,11 +309,11 @@ impl RemoteModel {
             );
         }
 
-        Some(format!(
+        Some(Remark::other(format!(
             "the server read only {} tokens of the prompt: its context is too small (for Ollama, set \
              `OLLAMA_CONTEXT_LENGTH`, or `num_ctx` in a Modelfile)",
             usage.input
-        ))
+        )))
     }
 
     /// Returns how long to keep retrying a call during an outage. If the server rejects the requested model, the call

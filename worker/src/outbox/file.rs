@@ -251,10 +251,7 @@ mod tests {
     use super::*;
 
     fn message(reason: &str) -> OutboxMessage {
-        let failure = roundhouse_proto::Failure {
-            class: roundhouse_proto::FailureClass::Job,
-            message: reason.to_owned(),
-        };
+        let failure = roundhouse_proto::Failure::new(roundhouse_proto::FailureClass::Job, reason.to_owned());
         let msg = WorkerMsg::Result {
             job: JobId {
                 run: RunId(Uuid::from_u128(1)),

@@ -60,10 +60,7 @@ fn finished(of: LeaseId, seq: u64) -> WorkerMsg {
 }
 
 fn result(of: LeaseId) -> WorkerMsg {
-    let failure = Failure {
-        class: FailureClass::Job,
-        message: "no".to_owned(),
-    };
+    let failure = Failure::new(FailureClass::Job, "no");
     WorkerMsg::Result {
         job: job(),
         lease: of,

@@ -44,6 +44,20 @@ pub struct Omission {
     pub reason: String,
     /// What the user can do about it.
     pub remedy: OmissionRemedy,
+    /// What the work would cost, if `reason` names that in dollars.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dollars: Option<f64>,
+}
+
+impl Omission {
+    /// Creates an omission that names no cost.
+    pub fn new(reason: String, remedy: OmissionRemedy) -> Self {
+        Self {
+            reason,
+            remedy,
+            dollars: None,
+        }
+    }
 }
 
 /// How the user gets work that was left out.
@@ -69,9 +83,9 @@ impl From<StopReason> for Omission {
             StopReason::OtherVersion => "to continue it, undo the edit and repeat the command",
             StopReason::Renewed => "to follow the new comparison, repeat the command without `--new`",
         };
-        Self {
-            reason: format!("the comparison gets no further stages or repeats, because {reason}"),
-            remedy: OmissionRemedy::Hint(hint.to_owned()),
-        }
+        Self::new(
+            format!("the comparison gets no further stages or repeats, because {reason}"),
+            OmissionRemedy::Hint(hint.to_owned()),
+        )
     }
 }

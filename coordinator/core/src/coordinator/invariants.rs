@@ -94,7 +94,7 @@ impl Coordinator {
     fn report_repair(&mut self, run: RunId, what: &str, effects: &mut Effects) {
         self.repairs += 1;
         let notice = format!("{what}; this was repaired, and is a bug in the coordinator: please report it");
-        effects.notify(run, ProgressEvent::Notice(notice));
+        effects.notify(run, ProgressEvent::Notice(notice.into()));
     }
 
     /// Returns the jobs that are marked as leased but have no lease or worker, and the jobs that are in the wrong

@@ -87,7 +87,7 @@ impl Coordinator {
                     "worker `{name}` did not stop {job} within {seconds} s and was disconnected; restart it \
                      if it stays busy"
                 );
-                effects.notify(job.run, ProgressEvent::Notice(notice));
+                effects.notify(job.run, ProgressEvent::Notice(notice.into()));
             }
 
             self.remove_worker(now, link, RemovalReason::CutOff, effects);

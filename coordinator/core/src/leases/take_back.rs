@@ -38,7 +38,7 @@ pub(crate) enum AttemptEnd<'a> {
     /// The job was cancelled because it made no progress. Carries the reason.
     Stuck(&'a str),
     /// The job failed, and the worker has reported any calls that may have been billed without an answer.
-    Failed(&'a str),
+    Failed(&'a Failure),
     /// The worker handed the job back, either before starting it or between two calls.
     Returned(&'a str),
     /// The worker sent its goodbye message while running the job.
@@ -59,7 +59,8 @@ impl<'a> AttemptEnd<'a> {
             Self::Left => "its worker exited",
             Self::OutOfTime => "its worker reached its time limit during a call",
             Self::CutOff => "its worker was disconnected",
-            Self::Stuck(reason) | Self::Failed(reason) | Self::Returned(reason) => reason,
+            Self::Failed(failure) => &failure.message,
+            Self::Stuck(reason) | Self::Returned(reason) => reason,
         }
     }
 
@@ -206,7 +207,7 @@ impl Coordinator {
         job.wait_again(now, at_ms);
 
         if let Some(attempts) = exhausted_attempts(job, attempts_max, cut_count) {
-            let failure = given_up(attempts, reason);
+            let failure = given_up(attempts, attempt);
             self.note_last_worker(&id, worker);
             self.settle(now, id, JobOutcome::Error(failure), effects);
             return;
@@ -323,11 +324,21 @@ fn exhausted_attempts(job: &Job, attempts_max: u32, cut_count: u32) -> Option<u3
     }
 }
 
-/// Builds the failure for a job that has exhausted its attempts.
-fn given_up(attempts: u32, last: &str) -> Failure {
-    let message = format!("given up after {}: {last}", counted(attempts, "attempt"));
-    Failure {
-        class: FailureClass::InfraFatal,
-        message,
+/// Builds the failure for a job that has exhausted its attempts. It has the cause of the last one.
+fn given_up(attempts: u32, last: AttemptEnd<'_>) -> Failure {
+    let message = format!(
+        "given up after {}: {}",
+        counted(attempts, "attempt"),
+        last.reason()
+    );
+    let class = FailureClass::InfraFatal;
+
+    match last {
+        AttemptEnd::Failed(failure) => Failure {
+            class,
+            message,
+            ..*failure
+        },
+        _ => Failure::new(class, message),
     }
 }

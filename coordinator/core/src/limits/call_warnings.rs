@@ -31,7 +31,7 @@ impl CallWarnings {
                  the model may be reasoning in silence; `--first-token-timeout` limits this wait",
                 model.name
             );
-            effects.notify(model.run, ProgressEvent::Warning(warning));
+            effects.notify(model.run, ProgressEvent::Warning(warning.into()));
         }
     }
 
@@ -42,8 +42,7 @@ impl CallWarnings {
             return;
         }
 
-        let names_flag = cause.contains("`--");
-        if end.is_broken && !names_flag {
+        if end.is_broken && !end.has_remedy {
             self.warn_of_discard(run, &format!("{cause}; {BROKEN_ADVICE}"), effects);
         } else {
             self.warn_of_discard(run, cause, effects);
@@ -68,7 +67,7 @@ impl CallWarnings {
     fn warn_of_discard(&mut self, run: RunId, cause: &str, effects: &mut Effects) {
         if self.discarded.insert(run) {
             let warning = format!("an unfinished answer was discarded, and may still be billed: {cause}");
-            effects.notify(run, ProgressEvent::Warning(warning));
+            effects.notify(run, ProgressEvent::Warning(warning.into()));
         }
     }
 }

@@ -144,7 +144,7 @@ impl Coordinator {
             run.record.needs_budget = true;
             effects.write(StoreWrite::Run(run.record.clone()));
             let notice = "the answers are very long, so the run starts no further call without a budget";
-            effects.notify(session.run, ProgressEvent::Notice(notice.to_owned()));
+            effects.notify(session.run, ProgressEvent::Notice(notice.into()));
         }
     }
 
@@ -265,9 +265,9 @@ impl Coordinator {
             run.record.add_decrease(decrease);
 
             effects.write(StoreWrite::Run(run.record.clone()));
-            effects.notify(run.spec.run, ProgressEvent::Notice(notice.clone()));
+            effects.notify(run.spec.run, ProgressEvent::Notice(notice.clone().into()));
             if let Some(overload) = &lone_overload {
-                effects.notify(run.spec.run, ProgressEvent::Notice(overload.to_string()));
+                effects.notify(run.spec.run, ProgressEvent::Notice(overload.to_string().into()));
             }
         }
     }

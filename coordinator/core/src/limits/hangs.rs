@@ -131,7 +131,7 @@ impl Coordinator {
             let notice = format!(
                 "{wait}; its calls keep waiting, because the model may be working without sending tokens"
             );
-            effects.notify(session.run, ProgressEvent::Notice(notice));
+            effects.notify(session.run, ProgressEvent::Notice(notice.into()));
         }
     }
 

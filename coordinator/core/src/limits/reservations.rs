@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::link::CallEnd;
-use roundhouse_proto::{JobId, JobKind, RunId, SessionEvent, Speaker, Usage, WorkerId};
+use roundhouse_proto::{JobId, JobKind, Notice, RunId, SessionEvent, Speaker, Usage, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -16,10 +16,6 @@ use crate::limits::pricing::{RunBudget, Spending, cost_of};
 use crate::runs::pipeline::Run;
 use crate::runs::shared_budget::{BudgetKey, budget_key};
 use crate::views::waits::{CallWait, CallWaitCause};
-
-/// What a run says the first time that its budget holds a call back.
-pub const HOLD_NOTICE: &str = "the budget holds some slots back, because what is left of it is reserved for the \
-                               calls in progress; a higher budget lets more calls run at once";
 
 impl Coordinator {
     /// Returns the mean output tokens of a run's answers at its current limit, once its first wave has ended.
@@ -52,7 +48,7 @@ impl Coordinator {
                 && !run.budget_hold_reported
             {
                 run.budget_hold_reported = true;
-                effects.notify(*id, ProgressEvent::Notice(HOLD_NOTICE.to_owned()));
+                effects.notify(*id, ProgressEvent::Notice(Notice::BudgetHoldsCalls));
             }
         }
 

@@ -3,13 +3,13 @@
 //! Finished jobs keep their results. The others remain unfinished, and are not assigned unless the user retries the
 //! run.
 
-use roundhouse_proto::{LeaseId, RunId};
+use roundhouse_proto::{CancelCause, LeaseId, RunId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::Effects;
 use crate::leases::table::Lease;
-use crate::record::{CancelCause, PendingFile, StoreWrite};
+use crate::record::{PendingFile, StoreWrite};
 
 impl Coordinator {
     /// Cancels a run, unless it is already over.
@@ -18,7 +18,7 @@ impl Coordinator {
         now: EventTime,
         id: RunId,
         reason: &str,
-        cause: Option<CancelCause>,
+        cause: CancelCause,
         effects: &mut Effects,
     ) {
         let Some(run) = self.runs.get_mut(&id).filter(|run| !run.is_over()) else {

@@ -23,7 +23,7 @@ impl Coordinator {
         }
 
         let notice = format!("the run is paused {pause}; running jobs finish first");
-        effects.notify(id, ProgressEvent::Notice(notice));
+        effects.notify(id, ProgressEvent::Notice(notice.into()));
 
         run.record.pause = Some(pause);
         effects.write(StoreWrite::Run(run.record.clone()));
@@ -41,7 +41,7 @@ impl Coordinator {
         if run.idle == Some(IdleReason::Paused) {
             run.resume(now);
         }
-        effects.notify(id, ProgressEvent::Notice("the run resumes".to_owned()));
+        effects.notify(id, ProgressEvent::Notice("the run resumes".into()));
         effects.write(StoreWrite::Run(run.record.clone()));
 
         self.paused.remove(&id);

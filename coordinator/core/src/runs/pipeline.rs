@@ -24,7 +24,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roundhouse_proto::run::judging::limits_of;
-use roundhouse_proto::{JobId, JobKind, Language, ProblemSpec, Role, SessionEvent, WorkerId};
+use roundhouse_proto::{
+    CancelCause, JobId, JobKind, Language, ProblemSpec, Remark, Role, SessionEvent, WorkerId,
+};
 
 use self::calls::RunCallTotals;
 use self::lengths::DurationEstimates;
@@ -40,11 +42,14 @@ use crate::leases::table::PoisonSuspicion;
 use crate::limits::backoffs::RunBackoffs;
 use crate::limits::open_calls::OpenCalls;
 use crate::limits::pricing::{BudgetUnit, RunBudget, Spending};
-use crate::record::{AnswerOrigin, CancelCause, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord};
+use crate::record::{
+    AnswerOrigin, JobOutcome, JobRecord, LostCalls, RunRecord, SessionRecord, StoredCancelCause,
+};
 use crate::run::{ModelAt, RunSpec, stored};
 use crate::runs::edits::MethodEdits;
-use crate::runs::error_cause::RetryScope;
+use crate::runs::retry_scope::RetryScope;
 use crate::runs::sources::CopyStage;
+use crate::views::status::StallReason;
 use crate::workers::fleet::FleetCapacity;
 use crate::workers::needs::checker_language;
 
@@ -61,8 +66,8 @@ pub(crate) enum RunMode {
 /// Why an unfinished run is suspended. A suspended run has no leased jobs and starts none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum IdleReason {
-    /// The model is unavailable because no API key works, no server responds, or every session fails. Holds the reason.
-    NoModel(String),
+    /// The model is unavailable because no API key works, no server responds, every session fails, or the method was edited.
+    NoModel(StallReason),
     /// A user paused the run. See [`RunRecord::pause`].
     Paused,
     /// The run's budget is exhausted.
@@ -275,7 +280,7 @@ impl Run {
         caller: Option<AnswerOrigin>,
         sender: Option<String>,
         event: SessionEvent,
-    ) -> Vec<String> {
+    ) -> Vec<Remark> {
         let Some(problem) = self.index(position).and_then(|i| self.problems.get_mut(i)) else {
             return Vec::new();
         };
@@ -320,9 +325,9 @@ impl Run {
         self.end(now);
     }
 
-    pub(crate) fn cancel(&mut self, reason: &str, cause: Option<CancelCause>, now: EventTime) {
+    pub(crate) fn cancel(&mut self, reason: &str, cause: CancelCause, now: EventTime) {
         self.record.cancelled = Some(reason.to_owned());
-        self.record.cancel_cause = cause;
+        self.record.cancel_cause = Some(StoredCancelCause::Known(cause));
         self.end(now);
     }
 
@@ -361,8 +366,12 @@ impl Run {
             return None;
         }
 
-        let spent = self.group_spent.unwrap_or_else(|| self.spent());
-        budget.is_reached(spent)
+        budget.is_reached(self.spent_of_budget())
+    }
+
+    /// Returns what counts against the run's budget, which other runs may share.
+    fn spent_of_budget(&self) -> Spending {
+        self.group_spent.unwrap_or_else(|| self.spent())
     }
 
     /// Whether the run's calls are billed, which is the case when it uses an endpoint.

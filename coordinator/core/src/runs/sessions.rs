@@ -4,7 +4,7 @@
 //! before it is acknowledged. [`crate::runs::settle`] handles the end of a session.
 
 use roundhouse_proto::link::{CoordMsg, EndpointOffer};
-use roundhouse_proto::{JobId, JobKind, LeaseId, RemarkForm, SessionEvent};
+use roundhouse_proto::{JobId, JobKind, LeaseId, Notice, Remark, SessionEvent};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
@@ -123,9 +123,9 @@ impl Coordinator {
         effects.send(link, CoordMsg::Ack { lease, seq });
 
         for remark in new_remarks {
-            let progress = match RemarkForm::SMALL_CONTEXT.subject_of(&remark) {
-                Some(_) => ProgressEvent::Warning(remark),
-                None => ProgressEvent::Notice(remark),
+            let progress = match remark {
+                Remark::SmallContext { .. } => ProgressEvent::Warning(Notice::Remark(remark)),
+                _ => ProgressEvent::Notice(Notice::Remark(remark)),
             };
             effects.notify(id.run, progress);
         }

@@ -40,10 +40,11 @@ impl Coordinator {
                 internal_error: Some(error),
                 ..
             } => {
-                return self.take_back(now, lease, AttemptEnd::Failed(&error), effects);
+                let failure = Failure::new(FailureClass::InfraRetry, error);
+                return self.take_back(now, lease, AttemptEnd::Failed(&failure), effects);
             }
             JobResult::Failed { failure, .. } if failure.is_transient() => {
-                return self.take_back(now, lease, AttemptEnd::Failed(&failure.message), effects);
+                return self.take_back(now, lease, AttemptEnd::Failed(&failure), effects);
             }
             JobResult::Failed { failure, .. } => {
                 // A method that has never worked says nothing about the model's server.
@@ -56,10 +57,10 @@ impl Coordinator {
                 }
                 JobOutcome::Error(failure)
             }
-            JobResult::Evaluated { .. } if id.kind == JobKind::Generate => JobOutcome::Error(Failure {
-                class: FailureClass::Job,
-                message: "the worker sent a report instead of a program".to_owned(),
-            }),
+            JobResult::Evaluated { .. } if id.kind == JobKind::Generate => JobOutcome::Error(Failure::new(
+                FailureClass::Job,
+                "the worker sent a report instead of a program",
+            )),
             JobResult::Evaluated {
                 report,
                 passed,

@@ -9,7 +9,7 @@ mod selection;
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::RunId;
+use roundhouse_proto::{CancelCause, RunId};
 
 pub use self::answerers::Answerers;
 pub use self::local::{LocalCopy, LocalSource, SessionProgress};
@@ -18,7 +18,7 @@ use self::selection::{Matches, Selection};
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Effects, ProgressEvent};
-use crate::record::{CancelCause, StoreWrite};
+use crate::record::StoreWrite;
 use crate::run::questions::RunQuestions;
 use crate::runs::pipeline::{IdleReason, ProblemState, Run};
 
@@ -129,7 +129,7 @@ impl Coordinator {
         let was_probing = stage.probes().is_some();
         let stage = match self.next_stage(&self.runs[&id], stage) {
             Ok(stage) => stage,
-            Err(reason) => return self.cancel_requested(now, id, reason, Some(CancelCause::Other), effects),
+            Err(reason) => return self.cancel_requested(now, id, reason, CancelCause::Other, effects),
         };
         let is_probing = stage.probes().is_some();
         if let Some(run) = self.runs.get_mut(&id) {
@@ -276,7 +276,7 @@ impl Coordinator {
         let part = *next..sample_count.min(*next + part_size);
         *next = part.end;
         if let Some(message) = selection.asked_again.take() {
-            effects.notify(id, ProgressEvent::Notice(message.clone()));
+            effects.notify(id, ProgressEvent::Notice(message.clone().into()));
             run.record.asked_again = Some(message);
         }
 

@@ -264,7 +264,7 @@ impl Coordinator {
                 } else if needs_calls && run.budget_reached().is_some() {
                     self.pause_if_idle(now, id, IdleReason::Budget, effects);
                 } else if has_lasted && let Some(reason) = reasons.iter().find(|reason| reason.is_pause()) {
-                    self.pause_if_idle(now, id, IdleReason::NoModel(reason.to_string()), effects);
+                    self.pause_if_idle(now, id, IdleReason::NoModel(reason.clone()), effects);
                 }
             }
         }

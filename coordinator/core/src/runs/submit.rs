@@ -10,8 +10,8 @@ use crate::effects::{Command, Effects, ProgressEvent};
 use crate::owner::Owner;
 use crate::record::{PendingFile, RunRecord, StoreWrite};
 use crate::run::{PRIORITY_MAX, RunSpec};
-use crate::runs::error_cause::RetryScope;
 use crate::runs::pipeline::{Run, RunMode};
+use crate::runs::retry_scope::RetryScope;
 
 impl Coordinator {
     pub(crate) fn submitted(

@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::{
-    ApiFormat, Digest, Failure, Isolation, Language, MethodId, Role, RunId, Usage, WorkerId,
+    ApiFormat, CancelCause, Digest, Failure, Isolation, KeyRefusal, Language, MethodId, Role, RunId, Usage,
+    WorkerId,
 };
 use strum::IntoStaticStr;
 
 use crate::leases::history::LostCalls;
 use crate::limits::pricing::{BudgetUnit, Money};
 use crate::owner::Owner;
-use crate::record::{CancelCause, UserPause};
+use crate::record::UserPause;
 use crate::run::RunSpec;
 use crate::views::summary::ProblemOutcome;
 
@@ -43,8 +44,8 @@ pub enum StallReason {
     #[error("the run does not name an endpoint, and the workers offer several: {}", names.join(", "))]
     ManyEndpoints { names: Vec<String> },
     /// The endpoint rejected the API key of every worker that offers this endpoint.
-    #[error("the endpoint `{endpoint}` refuses every worker's key: {reason}")]
-    NoKey { endpoint: String, reason: String },
+    #[error("the endpoint `{endpoint}` refuses every worker's key: {refusal}")]
+    NoKey { endpoint: String, refusal: KeyRefusal },
     /// The run's model is unavailable, because no server responds or none has the model.
     #[error("the model at the endpoint `{endpoint}` is not available: {reason}")]
     NoAnswer {
@@ -69,7 +70,7 @@ pub enum StallReason {
     )]
     NoMethod { method: MethodId },
     /// The workers no longer have the version of the method that was submitted.
-    #[error("{}: {} has changed", RunState::EDITED, file.as_ref().map_or("its main file".to_owned(), |name| format!("`{name}`")))]
+    #[error("the method was edited while the run was open: {} has changed", file.as_ref().map_or("its main file".to_owned(), |name| format!("`{name}`")))]
     EditedMethod {
         /// The path from the method's directory, if a sample has found the edit.
         file: Option<String>,
@@ -146,30 +147,77 @@ pub enum RunState {
     Complete,
     /// Every problem has finished, but some ended with infrastructure errors.
     Incomplete {
+        cause: IncompleteCause,
         /// A summary such as `2 errors`.
         reason: String,
     },
     /// A user cancelled the run.
-    Cancelled { reason: String },
+    Cancelled {
+        cause: CancelCause,
+        /// The details, for display only.
+        reason: String,
+    },
 }
 
 impl RunState {
-    /// Why a run is incomplete if its external method never reached the model.
-    pub const SHUT_OUT: &str = "the method's requests were all refused";
-    /// How the reason begins if long answers have stopped a run.
-    pub(crate) const NO_BUDGET: &str = "it has no budget";
-
-    /// How the reason begins if an edit has stopped a run.
-    const EDITED: &str = "the method was edited while the run was open";
-
-    /// Whether the run waits until an edit is undone. This only chooses the words of a hint.
-    pub fn has_edited_method(&self) -> bool {
-        matches!(self, Self::Paused { cause: PauseCause::NoModel, reason } if reason.starts_with(Self::EDITED))
+    /// Creates the state of a run in which some samples have no verdict.
+    pub fn incomplete(reason: impl Into<String>) -> Self {
+        Self::Incomplete {
+            cause: IncompleteCause::MissingVerdicts,
+            reason: reason.into(),
+        }
     }
 
-    /// Whether the run has stopped until it gets its first budget. This only chooses the words of a hint.
+    /// Returns what has suspended the run, if it is paused.
+    pub fn pause_cause(&self) -> Option<PauseCause> {
+        match self {
+            Self::Paused { cause, .. } => Some(*cause),
+            Self::Active | Self::Complete | Self::Incomplete { .. } | Self::Cancelled { .. } => None,
+        }
+    }
+
+    /// Returns what has cancelled the run, if it is cancelled.
+    pub fn cancel_cause(&self) -> Option<CancelCause> {
+        match self {
+            Self::Cancelled { cause, .. } => Some(*cause),
+            Self::Active | Self::Paused { .. } | Self::Complete | Self::Incomplete { .. } => None,
+        }
+    }
+
+    /// Whether the run waits for its model or for an edit to be undone, and then continues without a command.
+    pub fn resumes_by_itself(&self) -> bool {
+        matches!(
+            self.pause_cause(),
+            Some(PauseCause::NoModel | PauseCause::EditedMethod)
+        )
+    }
+
+    /// Whether the run has stopped until it gets its first budget.
     pub fn lacks_budget(&self) -> bool {
-        matches!(self, Self::Paused { cause: PauseCause::Budget(_), reason } if reason.starts_with(Self::NO_BUDGET))
+        matches!(self.pause_cause(), Some(PauseCause::NoBudget { .. }))
+    }
+
+    /// Returns the unit of the budget with which the run would continue, if it has stopped for its cost.
+    pub fn needed_budget(&self) -> Option<BudgetUnit> {
+        match self.pause_cause()? {
+            PauseCause::Budget { unit, .. } => Some(unit),
+            PauseCause::NoBudget { .. } => Some(BudgetUnit::Tokens),
+            PauseCause::Crashes
+            | PauseCause::User
+            | PauseCause::NoModel
+            | PauseCause::EditedMethod
+            | PauseCause::Unjudged
+            | PauseCause::Source => None,
+        }
+    }
+
+    /// Returns the cost for which the run has stopped: what has been spent of its budget, or what it would cost.
+    pub fn stopping_cost(&self) -> Option<Money> {
+        match self.pause_cause()? {
+            PauseCause::Budget { spent, .. } => spent,
+            PauseCause::NoBudget { expected_cost } => expected_cost,
+            _ => None,
+        }
     }
 
     /// Introduces the command that continues a run which has stopped for its cost.
@@ -188,7 +236,7 @@ impl RunState {
             Self::Paused { cause, .. } => {
                 finished == 0 && matches!(cause, PauseCause::Crashes | PauseCause::Unjudged)
             }
-            Self::Incomplete { reason } => finished == 0 || reason == Self::SHUT_OUT,
+            Self::Incomplete { cause, .. } => finished == 0 || *cause == IncompleteCause::ShutOut,
             Self::Active | Self::Complete | Self::Cancelled { .. } => false,
         }
     }
@@ -197,7 +245,9 @@ impl RunState {
     pub fn reason(&self) -> &str {
         match self {
             Self::Active | Self::Complete => "",
-            Self::Paused { reason, .. } | Self::Incomplete { reason } | Self::Cancelled { reason } => reason,
+            Self::Paused { reason, .. }
+            | Self::Incomplete { reason, .. }
+            | Self::Cancelled { reason, .. } => reason,
         }
     }
 
@@ -224,12 +274,32 @@ pub enum PauseCause {
     User,
     /// The run's model is unavailable.
     NoModel,
-    /// The run's budget in the given unit is exhausted.
-    Budget(BudgetUnit),
+    /// The run's external method was edited, and the run waits until that is undone.
+    EditedMethod,
+    /// The run's budget is exhausted.
+    Budget {
+        unit: BudgetUnit,
+        /// For a budget in dollars, what has been spent of it.
+        spent: Option<Money>,
+    },
+    /// The answers are so long that the run continues only with a budget.
+    NoBudget {
+        /// What the whole run would cost, if all prices are known.
+        expected_cost: Option<Money>,
+    },
     /// The run has generated its programs, and another machine will judge them.
     Unjudged,
     /// The run waits for the answers of another run, which has stopped.
     Source,
+}
+
+/// Why a run that has ended is not complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IncompleteCause {
+    /// Some samples have no verdict.
+    MissingVerdicts,
+    /// The run's external method never reached the model, because the endpoint refused all of its requests.
+    ShutOut,
 }
 
 /// A snapshot of a run's status and counts.
@@ -239,8 +309,6 @@ pub struct RunView {
     pub spec_blob: Digest,
     pub owner: Option<Owner>,
     pub state: RunState,
-    /// The cause of the run's cancellation, if it is known.
-    pub cancel_cause: Option<CancelCause>,
     /// The run's priority. Higher priorities are scheduled first.
     pub priority: i8,
     /// Set as soon as a user pauses the run, even if jobs are still leased.

@@ -75,10 +75,7 @@ fn overloaded_endpoint_delays_calls() {
     bench.expect(call_request(1, lease(1), 7), &[], &[allowed(1, 7)]);
     let notice = "endpoint `local` is rate limited or overloaded; concurrent calls to `m` are limited to 1";
     let effects = bench.on(ended(1, 7, Some(400)));
-    assert_eq!(
-        effects.commands,
-        [notify(ProgressEvent::Notice(notice.to_owned()))]
-    );
+    assert_eq!(effects.commands, [notify(ProgressEvent::Notice(notice.into()))]);
     let kept = effects.writes.iter().find_map(|write| match write {
         StoreWrite::Run(record) => Some(&record.rooms[..]),
         _ => None,
@@ -161,7 +158,10 @@ fn run_is_suspended_until_budget_is_raised() {
     assert_eq!(
         bench.summary().status,
         RunState::Paused {
-            cause: PauseCause::Budget(BudgetUnit::Tokens),
+            cause: PauseCause::Budget {
+                unit: BudgetUnit::Tokens,
+                spent: None
+            },
             reason
         }
     );
@@ -200,7 +200,10 @@ fn run_over_budget_finishes_evaluations_before_suspending() {
         assert_eq!(
             bench.summary().status,
             RunState::Paused {
-                cause: PauseCause::Budget(BudgetUnit::Tokens),
+                cause: PauseCause::Budget {
+                    unit: BudgetUnit::Tokens,
+                    spent: None
+                },
                 reason
             }
         );
@@ -255,7 +258,7 @@ fn estimate_appears_once_and_excludes_reused_answers() {
             Command::Notify {
                 progress: ProgressEvent::Notice(notice),
                 ..
-            } => Some((n, notice)),
+            } => Some((n, notice.to_string())),
             _ => None,
         }));
     }
@@ -278,7 +281,7 @@ fn estimates_after(sessions: impl IntoIterator<Item = (u32, u64)>) -> Vec<String
                 ..
             } = command
             {
-                notices.push(notice);
+                notices.push(notice.to_string());
             }
         }
     }

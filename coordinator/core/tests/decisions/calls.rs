@@ -6,7 +6,9 @@ use roundhouse_core::record::{EndedLease, JobOutcome, JobRecord, LeaseHistory, S
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::{CoordinatorTimeouts, Event, LinkId, ProgressEvent};
 use roundhouse_proto::link::{JobResult, WorkerMsg};
-use roundhouse_proto::{FailureClass, GenerationOutcome, LeaseId, Role, SessionEvent, StopReason, Usage};
+use roundhouse_proto::{
+    FailureClass, GenerationOutcome, LeaseId, Notice, Remark, Role, SessionEvent, StopReason, Usage,
+};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -35,7 +37,7 @@ fn unaccounted(bench: &TestBench) -> (u32, u32) {
 fn remarked(problem: u32, round: u32, made: &[&str]) -> SessionEvent {
     let mut event = coder_reply(problem, round);
     if let SessionEvent::Said { remarks, .. } = &mut event {
-        *remarks = made.iter().map(|remark| (*remark).to_owned()).collect();
+        *remarks = made.iter().map(|remark| Remark::other(*remark)).collect();
     }
     event
 }
@@ -319,7 +321,7 @@ fn call_totals_survive_restart() {
 }
 
 fn notice(remark: &str) -> roundhouse_core::Command {
-    notify(ProgressEvent::Notice(remark.to_owned()))
+    notify(ProgressEvent::Notice(Notice::Remark(Remark::other(remark))))
 }
 
 #[test]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use roundhouse_core::record::{JobRecord, RunRecord, StoreWrite};
+use roundhouse_core::record::{JobRecord, RunRecord, StoreWrite, StoredCancelCause};
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::views::summary::ProblemOutcome;
 use roundhouse_core::{Command, Event, ProgressEvent};
 use roundhouse_proto::link::CoordMsg;
-use roundhouse_proto::{LeaseId, Role, SessionEvent, StopReason};
+use roundhouse_proto::{CancelCause, LeaseId, Role, SessionEvent, StopReason};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -19,8 +19,11 @@ fn stop(link: u64, lease: LeaseId) -> Command {
 }
 
 fn cancelled(record: RunRecord) -> RunRecord {
-    let cancelled = Some("too dear".to_owned());
-    RunRecord { cancelled, ..record }
+    RunRecord {
+        cancelled: Some("too dear".to_owned()),
+        cancel_cause: Some(StoredCancelCause::Known(CancelCause::Other)),
+        ..record
+    }
 }
 
 /// Starts a run with four problems: one finished, one being evaluated, one being generated, and one queued.
@@ -58,7 +61,13 @@ fn cancellation_stops_jobs_and_writes_reports() {
     );
     let summary = bench.summary();
     let reason = "too dear".to_owned();
-    assert_eq!(summary.status, RunState::Cancelled { reason });
+    assert_eq!(
+        summary.status,
+        RunState::Cancelled {
+            cause: CancelCause::Other,
+            reason
+        }
+    );
     assert_eq!(
         bench.outcomes(),
         [
@@ -113,7 +122,13 @@ fn cancelling_twice_changes_nothing() {
     bench.expect_nothing(cancel_run("too dear"));
     bench.expect_nothing(cancel_run("another reason"));
     let reason = "too dear".to_owned();
-    assert_eq!(bench.view().state, RunState::Cancelled { reason });
+    assert_eq!(
+        bench.view().state,
+        RunState::Cancelled {
+            cause: CancelCause::Other,
+            reason
+        }
+    );
 }
 
 #[test]
@@ -125,7 +140,7 @@ fn cancellation_ignores_finished_and_unknown_runs() {
     bench.expect_nothing(Event::CancelRequested {
         run,
         reason,
-        cause: None,
+        cause: CancelCause::Other,
     });
     assert_eq!(bench.summary().status, RunState::Complete);
 }
@@ -266,4 +281,35 @@ fn cancelled_round_tests_wait_for_retry() {
         (bench.view().ready_job_count, bench.view().leased_job_count),
         (1, 1)
     );
+}
+
+#[test]
+fn reason_counts_only_without_a_stored_cause() {
+    const EDITED: &str = "its method was edited";
+    const REPLACED: &str = "replaced by --new";
+    let cause_of = |reason: &str, stored_cause: Option<&str>| {
+        let record = RunRecord {
+            cancelled: Some(reason.to_owned()),
+            cancel_cause: serde_json::from_value(stored_cause.into())
+                .expect("a release has stored this cause"),
+            ..run_record(&spec(1, |_| {}))
+        };
+        record.cancellation().expect("the run is cancelled").0
+    };
+
+    assert_eq!(cause_of("in other words", Some("edit")), CancelCause::Edit);
+    assert_eq!(
+        cause_of("in other words", Some("replaced")),
+        CancelCause::Replaced
+    );
+    assert_eq!(cause_of(REPLACED, Some("request")), CancelCause::Other);
+
+    // Releases 0.8 and 0.9.
+    assert_eq!(cause_of(EDITED, Some("other")), CancelCause::Other);
+    assert_eq!(cause_of(REPLACED, Some("other")), CancelCause::Replaced);
+
+    // Release 0.7.
+    assert_eq!(cause_of(EDITED, None), CancelCause::Edit);
+    assert_eq!(cause_of(REPLACED, None), CancelCause::Replaced);
+    assert_eq!(cause_of("on request", None), CancelCause::Other);
 }

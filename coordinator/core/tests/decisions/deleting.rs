@@ -2,7 +2,7 @@
 
 use roundhouse_core::record::StoreWrite;
 use roundhouse_core::{Command, Event};
-use roundhouse_proto::{Role, RunId};
+use roundhouse_proto::{CancelCause, Role, RunId};
 
 use crate::disk::FakeDisk;
 use crate::expected::*;
@@ -105,7 +105,7 @@ fn run_order_stays_unique_after_deletion() {
     bench.on(Event::CancelRequested {
         run,
         reason,
-        cause: None,
+        cause: CancelCause::Other,
     });
     expect_deleted(&mut bench, run);
     bench.on(submitted(&numbered(4)));

@@ -4,7 +4,7 @@ use roundhouse_core::Event;
 use roundhouse_core::record::UserPause;
 use roundhouse_core::views::explanation::{JobDiagnosis, JobStatus, LeaseHolder};
 use roundhouse_core::views::status::StallReason;
-use roundhouse_proto::{FailureClass, JobKind, Language, LeaseId, Role, SessionEvent};
+use roundhouse_proto::{CancelCause, FailureClass, JobKind, Language, LeaseId, Role, SessionEvent};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -226,7 +226,7 @@ fn explanation_reflects_pause_stop_and_cancel() {
     bench.on(Event::CancelRequested {
         run: run(),
         reason: reason.clone(),
-        cause: None,
+        cause: CancelCause::Other,
     });
     let text = "generate:002 will not run: the run was cancelled: too dear.".to_owned();
     assert_eq!(session_of(&bench, 2), (JobStatus::Cancelled { reason }, text));

@@ -6,7 +6,7 @@ use roundhouse_core::Event;
 use roundhouse_core::record::UserPause;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunState;
-use roundhouse_proto::Digest;
+use roundhouse_proto::{CancelCause, Digest};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -76,7 +76,7 @@ fn late_release_does_not_overrule_a_user() {
             Event::CancelRequested {
                 run: run(),
                 reason,
-                cause: None,
+                cause: CancelCause::Other,
             },
             Event::RetryRequested { run: run() },
         ),

@@ -335,7 +335,7 @@ fn transient_failures_are_retried_up_to_limit() {
     let reason = "1 error".to_owned();
     assert_eq!(
         (summary.passed(), summary.status),
-        (0, RunState::Incomplete { reason })
+        (0, RunState::incomplete(reason))
     );
 }
 

@@ -44,6 +44,7 @@ fn timed_out(link: u64, visibility: Option<OutputVisibility>) -> Event {
     let end = CallEnd {
         is_broken: true,
         error: Some("see `--next-token-timeout`".to_owned()),
+        has_remedy: true,
         visibility,
         ..CallEnd::default()
     };
@@ -71,7 +72,7 @@ fn warnings(bench: &mut TestBench, event: Event) -> Vec<String> {
         Command::Notify {
             progress: ProgressEvent::Warning(warning),
             ..
-        } => Some(warning),
+        } => Some(warning.to_string()),
         _ => None,
     };
     bench

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roundhouse_core::record::{LostCalls, PendingFile, StoreWrite};
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::{CoordinatorTimeouts, Event, ProgressEvent};
-use roundhouse_proto::{LeaseId, Role, SessionEvent, Usage};
+use roundhouse_proto::{CancelCause, LeaseId, Role, SessionEvent, Usage};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -212,7 +212,7 @@ fn late_answer_reaches_the_totals_of_an_ended_run() {
     bench.on(Event::CancelRequested {
         run: run(),
         reason: String::new(),
-        cause: None,
+        cause: CancelCause::Other,
     });
     bench.on(Event::FileWritten(pending_reports()));
     late(&mut bench, lease(1), 1, answer(1, 0, Some(tokens(7)), 0));

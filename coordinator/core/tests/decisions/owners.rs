@@ -2,7 +2,7 @@
 
 use roundhouse_core::OwnerKind::{Admin, Personal, Shared, Unverified};
 use roundhouse_core::{Event, Owner, RunAction};
-use roundhouse_proto::RunId;
+use roundhouse_proto::{CancelCause, RunId};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -71,7 +71,7 @@ fn each_owner_finds_their_own_run() {
         bench.on(Event::CancelRequested {
             run: found,
             reason,
-            cause: None,
+            cause: CancelCause::Other,
         });
         bench.on(Event::DeleteRequested { run: found });
         assert_eq!(bench.coordinator.resolve_run(run(), Some(&admin)), next);

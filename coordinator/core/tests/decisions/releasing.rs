@@ -6,7 +6,7 @@ use std::sync::Arc;
 use roundhouse_core::record::{PendingFile, StoreWrite};
 use roundhouse_core::run::{RunSource, RunSpec};
 use roundhouse_core::{CoordinatorTimeouts, Effects, Event};
-use roundhouse_proto::{RemarkForm, SessionEvent, Usage};
+use roundhouse_proto::{CancelCause, Remark, SessionEvent, Usage};
 
 use crate::disk::FakeDisk;
 use crate::expected::*;
@@ -65,7 +65,7 @@ fn read_samples(bench: &TestBench) -> Event {
 fn answer_beyond_its_limit_outlasts_a_release() {
     let mut overlong = answer(1, 0, Some(TOKENS), 0);
     if let SessionEvent::Said { remarks, .. } = &mut overlong {
-        remarks.push(RemarkForm::EXCEEDED_LIMIT.about(""));
+        remarks.push(Remark::ExceededLimit);
     }
     let mut bench = releasable_after(overlong);
 
@@ -127,7 +127,7 @@ fn source_stays_until_it_is_copied() {
     bench.on(Event::CancelRequested {
         run: larger.run,
         reason: String::new(),
-        cause: None,
+        cause: CancelCause::Other,
     });
     assert!(release(&mut bench));
 }

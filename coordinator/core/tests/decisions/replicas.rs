@@ -84,6 +84,7 @@ fn sessions_are_spread_across_replicas() {
 fn session_leaves_unresponsive_replica() {
     const BROKEN: CallEnd = CallEnd {
         failed_tries: None,
+        has_remedy: false,
         answer_tokens: None,
         tokens: None,
         throttled_ms: None,

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
-use roundhouse_core::limits::reservations::HOLD_NOTICE;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::{Command, Event, LinkId, ProgressEvent};
 use roundhouse_proto::link::{CallEnd, CallWanted, CoordMsg, WorkerMsg};
-use roundhouse_proto::{LeaseId, RemarkForm, Role, SessionEvent, Speaker};
+use roundhouse_proto::{LeaseId, Notice, Remark, Role, SessionEvent, Speaker};
 
 use crate::broken_answers::grown_to;
 use crate::budgets::{output, refused, tokens, with_budget};
@@ -108,7 +107,7 @@ fn calls_start_while_their_limits_fit() {
         let mut bench = TestBench::asking(&with_budget(5, budget), 5);
         assert_eq!(allowed_by(&mut bench, first_calls(3)), [1, 2, 3]);
 
-        let notice = notify(ProgressEvent::Notice(HOLD_NOTICE.to_owned()));
+        let notice = notify(ProgressEvent::Notice(Notice::BudgetHoldsCalls));
         bench.expect(wants(4, 4), &[], &[notice]);
         bench.expect_nothing(wants(5, 5));
         let wait = "calls to `m` are delayed by the budget, which is reserved for the calls in progress";
@@ -201,7 +200,7 @@ fn raised_limit_begins_a_new_wave() {
 fn overlong_answer() -> [Event; 2] {
     let mut event = answer(1, 0, Some(output(70_000)), 0);
     if let SessionEvent::Said { remarks, .. } = &mut event {
-        remarks.push(RemarkForm::EXCEEDED_LIMIT.about(""));
+        remarks.push(Remark::ExceededLimit);
     }
     [answered(1, 70_000), session(1, generate(1), lease(1), 1, event)]
 }

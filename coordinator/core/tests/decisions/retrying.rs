@@ -2,6 +2,7 @@
 
 use roundhouse_core::record::StoreWrite;
 use roundhouse_core::views::status::RunState;
+use roundhouse_core::views::summary::ProblemOutcome;
 use roundhouse_core::{Event, ProgressEvent};
 use roundhouse_proto::{FailureClass, Role, SessionEvent};
 
@@ -28,7 +29,7 @@ fn retry_reopens_only_jobs_with_errors() {
     let (spec, mut bench) = run_with_errors(false);
     let summary = bench.summary();
     let reason = "2 errors".to_owned();
-    assert_eq!(summary.status, RunState::Incomplete { reason });
+    assert_eq!(summary.status, RunState::incomplete(reason));
     bench.on(Event::FileWritten(pending_reports()));
     bench.on(credit(1, Role::Gen, 3));
     bench.on(credit(1, Role::Eval, 3));
@@ -64,8 +65,11 @@ fn retry_reopens_only_jobs_with_errors() {
 #[test]
 fn only_the_users_retry_reopens_crashes() {
     let mut bench = TestBench::serving(&spec(3, |_| {}), 3, 0);
-    let crash = failed(FailureClass::Job, "the method `mine` ended with exit code 1");
-    let timeout = failed(FailureClass::Job, "the method `mine` did not end within 600 s");
+    let crash =
+        failed_with(failure(FailureClass::Job, "the method `mine` ended with exit code 1").into_crash(None));
+    let timeout = failed_with(
+        failure(FailureClass::Job, "the method `mine` did not end within 600 s").into_crash(None),
+    );
     let loss = failed(FailureClass::Model, "the model is gone");
     for (problem, failure) in (1..).zip([crash, timeout, loss]) {
         bench.on(result(1, generate(problem), lease(problem.into()), failure));
@@ -225,4 +229,14 @@ fn retry_reopens_failed_tests_of_unfinished_session() {
     bench.on(given_back(1, lease(1), "it leaves"));
     let effects = bench.on(Event::RetryRequested { run: run() });
     assert_eq!(granted(&effects, 1), [tests(1, 0)]);
+}
+
+#[test]
+fn exhausted_job_keeps_the_cause_of_its_last_attempt() {
+    let mut bench = TestBench::serving(&spec(1, |spec| spec.attempts_max = 1), 1, 0);
+    let killed = failure(FailureClass::InfraRetry, "killed").into_crash(None);
+    bench.on(result(1, generate(1), lease(1), failed_with(killed)));
+
+    let given_up = failure(FailureClass::InfraFatal, "given up after 1 attempt: killed").into_crash(None);
+    assert_eq!(bench.outcomes(), [ProblemOutcome::Error(given_up)]);
 }

@@ -10,7 +10,7 @@ use roundhouse_core::views::summary::{RoundOutcome, RoundSummary};
 use roundhouse_core::{Command, Effects, Event, ProgressEvent};
 use roundhouse_proto::link::CoordMsg;
 use roundhouse_proto::work::Priority;
-use roundhouse_proto::{FailureClass, JobId, JobKind, Payload, Role, SessionEvent, Tier, Work};
+use roundhouse_proto::{CancelCause, FailureClass, JobId, JobKind, Payload, Role, SessionEvent, Tier, Work};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -262,7 +262,7 @@ fn unjudged_examples_leave_the_run_incomplete() {
         failed(FailureClass::Job, "unreadable"),
     ));
     let reason = "1 error in judging examples".to_owned();
-    let incomplete = RunState::Incomplete { reason };
+    let incomplete = RunState::incomplete(reason);
     assert_eq!([&bench.summary().status, &bench.view().state], [&incomplete; 2]);
     assert_eq!((bench.view().passed_count, bench.view().error_count), (1, 0));
 
@@ -304,7 +304,13 @@ fn cancellation_suspends_round_evaluations_until_retry() {
     let stops = |command: &Command| matches!(command, Command::Send { msg: CoordMsg::Cancel { lease, .. }, .. } if *lease == lease_4);
     assert!(effects.commands.iter().any(stops));
     let reason = "enough".to_owned();
-    assert_eq!(bench.summary().status, RunState::Cancelled { reason });
+    assert_eq!(
+        bench.summary().status,
+        RunState::Cancelled {
+            cause: CancelCause::Other,
+            reason
+        }
+    );
     bench.expect_nothing(credit(1, Role::Eval, 1));
     assert_eq!(rounds(&bench)[1], RoundOutcome::Unjudged);
 

@@ -7,9 +7,10 @@ use roundhouse_core::run::{DataSet, ModelAt, RunSpec};
 use roundhouse_core::{Event, EventTime, LinkId, WallTimestamp};
 use roundhouse_proto::link::{EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
 use roundhouse_proto::{
-    CaseRules, Comparator, Digest, EvaluationSettings, Failure, FailureClass, FinishReason,
-    GenerationOutcome, Isolation, JobId, JobKind, Language, LeaseId, Limits, Payload, ProblemSpec, Role,
-    RunId, SessionEvent, SessionSettings, Speaker, StopReason, TaskType, Tier, Usage, WorkerId,
+    CancelCause, CaseRules, Comparator, Digest, EvaluationSettings, Failure, FailureClass, FinishReason,
+    GenerationOutcome, Isolation, JobId, JobKind, KeyRefusal, Language, LeaseId, Limits, Payload,
+    ProblemSpec, Remark, Role, RunId, SessionEvent, SessionSettings, Speaker, StopReason, TaskType, Tier,
+    Usage, WorkerId,
 };
 
 /// The number of cases in every test set.
@@ -241,7 +242,7 @@ pub(crate) fn without_program() -> GenerationOutcome {
         program: None,
         stop_reason: StopReason::NoCode,
         patched: Vec::new(),
-        notes: vec!["no program: asked again".to_owned()],
+        notes: vec![Remark::other("no program: asked again")],
         unaccounted: 0,
     }
 }
@@ -278,10 +279,7 @@ pub(crate) fn failed_with(failure: Failure) -> JobResult {
 }
 
 pub(crate) fn failure(class: FailureClass, message: &str) -> Failure {
-    Failure {
-        class,
-        message: message.to_owned(),
-    }
+    Failure::new(class, message.to_owned())
 }
 
 /// Builds the failure of a job that has exhausted its attempts.
@@ -331,7 +329,7 @@ pub(crate) fn next_process(mut hello: Box<Hello>) -> Box<Hello> {
 pub(crate) fn hello_offering(n: u8, slots: u32, endpoints: &[(&str, Option<&str>)]) -> Box<Hello> {
     let offer = |(name, unusable): &(&str, Option<&str>)| EndpointOffer {
         name: (*name).to_owned(),
-        unusable: unusable.map(str::to_owned),
+        unusable: unusable.map(KeyRefusal::new),
         server: None,
         command: None,
         has_key: false,
@@ -352,7 +350,10 @@ pub(crate) fn unusable(link: u64, endpoint: &str, reason: &str) -> Event {
     let link = LinkId(link);
     Event::Received {
         link,
-        msg: WorkerMsg::EndpointUnusable { endpoint, reason },
+        msg: WorkerMsg::EndpointUnusable {
+            endpoint,
+            refusal: KeyRefusal::new(reason),
+        },
     }
 }
 
@@ -413,7 +414,7 @@ pub(crate) fn cancel_run(reason: &str) -> Event {
     Event::CancelRequested {
         run: run(),
         reason,
-        cause: None,
+        cause: CancelCause::Other,
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::{RunState, StallReason};
 use roundhouse_core::{Command, CoordinatorTimeouts, Event, LinkId, ProgressEvent};
-use roundhouse_proto::{Role, SessionEvent};
+use roundhouse_proto::{KeyRefusal, Role, SessionEvent};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -19,8 +19,10 @@ fn no_worker(role: Role) -> StallReason {
 }
 
 fn no_key(endpoint: &str, reason: &str) -> StallReason {
-    let (endpoint, reason) = (endpoint.to_owned(), reason.to_owned());
-    StallReason::NoKey { endpoint, reason }
+    StallReason::NoKey {
+        endpoint: endpoint.to_owned(),
+        refusal: KeyRefusal::new(reason),
+    }
 }
 
 fn many(names: &[&str]) -> StallReason {

@@ -159,7 +159,7 @@ fn unconfirmed_cancellation_disconnects_worker_once() {
     assert_eq!(
         effects.commands,
         [
-            notify(ProgressEvent::Notice(notice.to_owned())),
+            notify(ProgressEvent::Notice(notice.into())),
             close(1),
             Command::Notify {
                 run: other.run,

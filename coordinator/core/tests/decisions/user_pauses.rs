@@ -34,11 +34,11 @@ fn with_pause(record: RunRecord) -> RunRecord {
 
 fn reported_pause() -> roundhouse_core::Command {
     let notice = "the run is paused by anna: too dear; running jobs finish first".to_owned();
-    notify(ProgressEvent::Notice(notice))
+    notify(ProgressEvent::Notice(notice.into()))
 }
 
 fn reported_resume() -> roundhouse_core::Command {
-    notify(ProgressEvent::Notice("the run resumes".to_owned()))
+    notify(ProgressEvent::Notice("the run resumes".into()))
 }
 
 fn paused_state() -> RunState {

@@ -6,7 +6,7 @@ use roundhouse_core::views::status::{
     CallsInProgress, ProblemState, ProblemView, RunState, RunView, WorkerView,
 };
 use roundhouse_proto::link::EndpointOffer;
-use roundhouse_proto::{Isolation, Language, Role, SessionEvent, Usage};
+use roundhouse_proto::{Isolation, KeyRefusal, Language, Role, SessionEvent, Usage};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -23,7 +23,6 @@ fn new_run_has_all_sessions_queued() {
         spec: spec.clone(),
         spec_blob: spec_blob(&spec),
         state: RunState::Active,
-        cancel_cause: None,
         priority: 0,
         pause: None,
         stuck: vec![roundhouse_core::views::status::StallReason::NoWorker { role: Role::Gen }],
@@ -83,9 +82,7 @@ fn view_tracks_progress_until_run_ends() {
     bench.judge(2, lease(6));
     bench.pass(9_000);
     let over = RunView {
-        state: RunState::Incomplete {
-            reason: "1 error".to_owned(),
-        },
+        state: RunState::incomplete("1 error"),
         passed_count: 2,
         ready_job_count: 0,
         ready_evaluation_count: 0,
@@ -168,7 +165,7 @@ fn worker_view_shows_load_and_disconnection() {
         cores: 8,
         endpoints: vec![EndpointOffer {
             name: "local".to_owned(),
-            unusable: Some("401".to_owned()),
+            unusable: Some(KeyRefusal::new("401")),
             server: None,
             command: None,
             has_key: false,

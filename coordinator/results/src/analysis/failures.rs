@@ -178,6 +178,7 @@ impl FailureTally {
             early: early_samples,
             total: self.total,
             message: commonest.first.message.clone(),
+            cause: Some(commonest.first.cause),
             with_message: commonest.samples,
             example: commonest.example.clone(),
             remedy: commonest.first.remedy?,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
 use roundhouse_proto::method_files::MethodFiles;
-use roundhouse_proto::{ExternalMethod, MethodEnding, SessionEvent};
+use roundhouse_proto::{MethodEnding, Remark, SessionEvent};
 
 use crate::files::blobs::BlobReader;
 use crate::model::method_faults::MethodFaults;
@@ -58,11 +58,7 @@ impl MethodFaults {
         if !sample.events.iter().any(SessionEvent::is_answer) {
             self.samples_without_call += 1;
         }
-        if outcome
-            .notes
-            .iter()
-            .any(|note| note == ExternalMethod::SEVERAL_PROGRAMS)
-        {
+        if outcome.notes.contains(&Remark::SeveralPrograms) {
             self.samples_with_several_programs += 1;
         }
     }

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use roundhouse_core::run::fingerprint::RunFingerprints;
 use roundhouse_core::views::summary::RunSummary;
-use roundhouse_proto::Isolation;
+use roundhouse_proto::{Isolation, Remark};
 
-use super::requests::RequestSummary;
+use super::requests::{RequestSummary, all_remarks};
 use crate::model::provenance::Provenance;
 
 /// The maximum number of remarks (notes about model calls) to list. The rest are only counted, because an endpoint can
@@ -22,7 +22,7 @@ impl Provenance {
         isolation: Option<Isolation>,
         interpreters: BTreeSet<String>,
     ) -> Self {
-        let (remarks, remarks_left_out) = remarks(run);
+        let (typed_remarks, remarks_left_out) = remarks(run);
         let are_requests_known = !requests.has_unknown && !requests.listed.is_empty();
 
         Self {
@@ -32,7 +32,8 @@ impl Provenance {
             sampling_changed: are_requests_known.then_some(requests.changed),
             requests: requests.listed,
             calls_left_out: requests.calls_left_out,
-            remarks,
+            remarks: Remark::texts(&typed_remarks),
+            typed_remarks,
             remarks_left_out,
             cores: run.cores,
             isolation,
@@ -44,15 +45,13 @@ impl Provenance {
 }
 
 /// Returns up to `REMARKS_MAX` distinct notes about a run's model calls, and the number of notes omitted.
-fn remarks(run: &RunSummary) -> (Vec<String>, usize) {
+fn remarks(run: &RunSummary) -> (Vec<Remark>, usize) {
     let mut known = BTreeSet::new();
     let mut listed = Vec::new();
-    for event in run.problems.iter().flat_map(|problem| &problem.events) {
-        for remark in run.spec.session.remarks_of(event) {
-            let is_new = known.insert(remark.as_str());
-            if is_new && listed.len() < REMARKS_MAX {
-                listed.push(remark.clone());
-            }
+    for remark in all_remarks(run) {
+        let is_new = known.insert(remark);
+        if is_new && listed.len() < REMARKS_MAX {
+            listed.push(remark.clone());
         }
     }
 

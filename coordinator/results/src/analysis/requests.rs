@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::token_limit::limit_in;
-use roundhouse_proto::{ApiFormat, RemarkForm, Sampling, SessionEvent};
+use roundhouse_proto::{ApiFormat, Remark, Sampling, SessionEvent};
 use serde_json::{Map, Value};
 
 use crate::model::provenance::RequestGroup;
@@ -13,8 +13,8 @@ use crate::model::provenance::RequestGroup;
 /// The maximum number of distinct requests listed. A limit is needed because every problem can have its own stop
 /// sequences or token limit.
 const REQUESTS_MAX: usize = 32;
-/// The maximum number of distinct subjects that are counted for one form of remark.
-const SUBJECTS_MAX: usize = 16;
+/// The maximum number of distinct unknown finish reasons that are counted.
+const FINISH_REASONS_MAX: usize = 16;
 
 /// The request parameters of a run's calls, as reported by the workers.
 pub(super) struct RequestSummary {
@@ -55,9 +55,12 @@ impl RequestSummary {
             changed.extend(changed_parameters(&session.sampling, &parameters));
             groups.add(parameters, calls);
         }
-        changed.extend(count_remarks(run, RemarkForm::IGNORED_PARAMETER).into_keys());
-        if !count_remarks(run, RemarkForm::EXCEEDED_LIMIT).is_empty() {
-            changed.insert("max_tokens".to_owned());
+        for remark in all_remarks(run) {
+            match remark {
+                Remark::IgnoredParameter { name } => _ = changed.insert(name.clone()),
+                Remark::ExceededLimit => _ = changed.insert("max_tokens".to_owned()),
+                _ => {}
+            }
         }
 
         let mut listed = groups.finish();
@@ -148,7 +151,7 @@ fn calls_by_parameters(run: &RunSummary) -> BTreeMap<&str, EqualCalls> {
 
         let calls = groups.entry(parameters).or_default();
         calls.count += 1;
-        if RemarkForm::LOWERED_TO_FIT.is_among(remarks) {
+        if remarks.iter().any(Remark::is_lowered_to_fit) {
             let prompt_tokens = usage.map_or(0, |usage| usage.input);
             calls.lowered_beside = calls.lowered_beside.max(Some(prompt_tokens));
         }
@@ -174,16 +177,21 @@ fn changed_parameters(sampling: &Sampling, sent: &Map<String, Value>) -> Vec<Str
     changed
 }
 
-/// Counts the calls that have a remark of this form, by its subject.
-pub(super) fn count_remarks(run: &RunSummary, form: RemarkForm) -> BTreeMap<String, u64> {
+/// Returns the remarks on all of a run's calls, in the order of its samples.
+pub(super) fn all_remarks(run: &RunSummary) -> impl Iterator<Item = &Remark> {
     let events = run.problems.iter().flat_map(|problem| &problem.events);
-    let remarks = events.flat_map(|event| run.spec.session.remarks_of(event));
+    events.flat_map(|event| run.spec.session.remarks_of(event))
+}
 
+/// Counts the answers that have ended with an unknown reason, by that reason.
+pub(super) fn count_unknown_finishes(run: &RunSummary) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
-    for subject in remarks.filter_map(|remark| form.subject_of(remark)) {
-        let has_room = counts.len() < SUBJECTS_MAX || counts.contains_key(subject);
-        let subject = if has_room { subject } else { "…" };
-        *counts.entry(subject.to_owned()).or_default() += 1;
+    for remark in all_remarks(run) {
+        if let Remark::UnknownFinish { reason } = remark {
+            let has_room = counts.len() < FINISH_REASONS_MAX || counts.contains_key(reason);
+            let reason = if has_room { reason } else { "…" };
+            *counts.entry(reason.to_owned()).or_default() += 1;
+        }
     }
     counts
 }

@@ -236,10 +236,7 @@ mod tests {
 
     #[test]
     fn per_round_pass_rate_uses_latest_program() {
-        let failure = Failure {
-            class: FailureClass::InfraFatal,
-            message: "given up".to_owned(),
-        };
+        let failure = Failure::new(FailureClass::InfraFatal, "given up");
         let rounds = RoundStatistics::compute(&run(vec![
             // The first round's program is correct, which ends the session.
             vec![round(0, Some(true), judged(2))],

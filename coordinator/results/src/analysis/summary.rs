@@ -9,7 +9,7 @@ use roundhouse_proto::method_files::MethodFiles;
 use roundhouse_proto::run::judging::ProblemLimits;
 use roundhouse_proto::{
     CaseResult, EvaluationReport, EvaluationSettings, FinishReason, Isolation, LimitsRule, ProblemSpec,
-    RemarkForm, SessionEvent, Speaker, Tier, Verdict,
+    Remark, SessionEvent, Speaker, Tier, Verdict,
 };
 use roundhouse_text::number::{ratio, seconds_value};
 
@@ -265,7 +265,8 @@ pub(crate) fn result(
         failure_message: String::new(),
         diagnosis: SampleDiagnosis::compute(&run.spec, spec, problem, blobs)?,
         had_failed_import: false,
-        had_unknown_finish: has_remark(run, problem, RemarkForm::UNKNOWN_FINISH),
+        had_unknown_finish: remarks_of(run, problem)
+            .any(|remark| matches!(remark, Remark::UnknownFinish { .. })),
         had_redrawn_answer: has_redrawn_answer(run, problem),
         had_cut_off_answer: super::cut_off::has_costly_answer(problem)
             || super::warnings::has_lost_prompt(problem),
@@ -273,7 +274,7 @@ pub(crate) fn result(
         passed_tests,
         stop_reason: stop_reason.map(|reason| reason.to_string()),
         patched: generation.map_or_else(Vec::new, |generation| generation.patched.clone()),
-        notes: generation.map_or_else(Vec::new, |generation| generation.notes.clone()),
+        notes: generation.map_or_else(Vec::new, |generation| Remark::texts(&generation.notes)),
         rounds: rounds.count(),
         round_results,
         attempts: problem.attempts,
@@ -358,6 +359,7 @@ fn summary(
         run_id: spec.run.to_string(),
         status: status(&run.status),
         state: <&str>::from(&run.status).to_owned(),
+        budget_used_up: matches!(run.status.pause_cause(), Some(PauseCause::Budget { .. })),
         errors: figures.errors,
         open: figures.open,
         problems: Some(figures.problems),
@@ -404,7 +406,7 @@ fn summary(
         answered_by: figures.answered_by,
         answer_days: AnswerDays::from_run(run),
         temperature_ignored: super::temperature::is_ignored(run),
-        unknown_finish_reasons: super::requests::count_remarks(run, RemarkForm::UNKNOWN_FINISH),
+        unknown_finish_reasons: super::requests::count_unknown_finishes(run),
         test_caveats: TestCaveats::for_run(run),
         method_faults: MethodFaults::count(run),
         unequal_workers: UnequalWorkers::from_crashes(run),
@@ -468,15 +470,12 @@ fn count_redrawn_passes(run: &RunSummary) -> usize {
 /// dropped.
 fn has_redrawn_answer(run: &RunSummary, problem: &ProblemSummary) -> bool {
     let has_outlived_break = problem.has_break && problem.generation.is_some();
-    has_outlived_break || has_remark(run, problem, RemarkForm::REDRAWN)
+    has_outlived_break || remarks_of(run, problem).any(|remark| *remark == Remark::Redrawn)
 }
 
-fn has_remark(run: &RunSummary, problem: &ProblemSummary, form: RemarkForm) -> bool {
+fn remarks_of<'p>(run: &RunSummary, problem: &'p ProblemSummary) -> impl Iterator<Item = &'p Remark> {
     let session = &run.spec.session;
-    problem
-        .events
-        .iter()
-        .any(|event| form.is_among(session.remarks_of(event)))
+    problem.events.iter().flat_map(|event| session.remarks_of(event))
 }
 
 fn count_cut_off_answers(run: &RunSummary) -> usize {
@@ -510,13 +509,17 @@ fn status(status: &RunState) -> String {
         RunState::Complete => "complete".to_owned(),
         RunState::Paused { cause, reason } => match cause {
             PauseCause::User => format!("incomplete (paused {reason})"),
-            PauseCause::NoModel => format!("incomplete (paused: {reason})"),
-            PauseCause::Budget(_) | PauseCause::Crashes | PauseCause::Unjudged | PauseCause::Source => {
+            PauseCause::NoModel | PauseCause::EditedMethod => format!("incomplete (paused: {reason})"),
+            PauseCause::Budget { .. }
+            | PauseCause::NoBudget { .. }
+            | PauseCause::Crashes
+            | PauseCause::Unjudged
+            | PauseCause::Source => {
                 format!("incomplete ({reason})")
             }
         },
-        RunState::Incomplete { reason } => format!("incomplete ({reason})"),
-        RunState::Cancelled { reason } => format!("cancelled ({reason})"),
+        RunState::Incomplete { reason, .. } => format!("incomplete ({reason})"),
+        RunState::Cancelled { reason, .. } => format!("cancelled ({reason})"),
     }
 }
 

@@ -34,7 +34,7 @@ impl UnequalWorkers {
             if let Some(worker) = &sample.workers.generation
                 && let ProblemOutcome::Error(failure) = &sample.outcome
                 && !has_crashed_on(sample, &working)
-                && ErrorCause::from_failure(failure) == ErrorCause::Crash
+                && failure.cause == ErrorCause::Crash
             {
                 *crashes.entry(worker.clone()).or_default() += 1;
             }

@@ -1,9 +1,7 @@
 //! Finds the reasons to doubt a score in how a run's sessions ended.
 
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
-use roundhouse_proto::{
-    ExtractionVersion, FinishReason, RemarkForm, RepeatRules, Sampling, SessionEvent, StopReason, TesterMode,
-};
+use roundhouse_proto::{FinishReason, Remark, RepeatRules, Sampling, SessionEvent, StopReason, TesterMode};
 
 use super::failures::last_answer_of_coder;
 use crate::model::failures::{FailureRemedy, FailureSummary};
@@ -112,12 +110,7 @@ fn from_older_extraction(run: &RunSummary) -> Option<SessionWarning> {
         .problems
         .iter()
         .filter_map(|problem| problem.generation.as_ref())
-        .filter(|outcome| {
-            outcome
-                .notes
-                .iter()
-                .any(|note| note == ExtractionVersion::OLDER_NOTE)
-        })
+        .filter(|outcome| outcome.notes.contains(&Remark::OlderExtraction))
         .count();
     (samples > 0).then_some(SessionWarning::OlderExtraction { samples })
 }
@@ -151,7 +144,8 @@ fn beyond_context(run: &RunSummary) -> Option<SessionWarning> {
 
 /// Whether a sample has not passed, and its method has received an answer that outgrew the server's context.
 pub(super) fn has_lost_prompt(sample: &ProblemSummary) -> bool {
-    let has_outgrown = |event: &SessionEvent| matches!(event, SessionEvent::Said { remarks, .. } if RemarkForm::OUTGROWN_CONTEXT.is_among(remarks));
+    let is_about_context = |remark: &Remark| matches!(remark, Remark::OutgrownContext { .. });
+    let has_outgrown = |event: &SessionEvent| matches!(event, SessionEvent::Said { remarks, .. } if remarks.iter().any(is_about_context));
     let mut received = sample.events.iter().filter(|event| !event.has_raised_limit());
     !sample.outcome.is_pass() && received.any(has_outgrown)
 }

@@ -6,7 +6,7 @@ use roundhouse_text::number::thousands;
 
 use super::{Findings, is_frequent};
 use crate::model::caveat::{CaveatKind, Wording};
-use crate::model::failures::{FailureCause, FailureRemedy, NO_PROGRAM};
+use crate::model::failures::{FailureCause, FailureRemedy};
 use crate::model::provenance::Provenance;
 use crate::model::summary::SummaryDocument;
 use crate::model::warnings::{CutOffLoss, SessionWarning};
@@ -149,7 +149,7 @@ impl Findings {
             }
         }
         if let Some(early) = &failures.warning
-            && early.message.starts_with(NO_PROGRAM)
+            && early.cause == Some(FailureCause::NoProgram)
         {
             samples = samples.saturating_sub(early.with_message);
         }

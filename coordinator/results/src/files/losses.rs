@@ -7,6 +7,7 @@ use bytes::Bytes;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunState;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary};
+use roundhouse_proto::file_marks::LOST;
 use roundhouse_proto::{Failure, FailureClass, Payload, ProblemSpec};
 use roundhouse_storage::store::format_error_chain;
 
@@ -32,7 +33,7 @@ pub(crate) fn content_or_note(
                 error,
                 "a stored text is lost; its file in the run directory gives the reason"
             );
-            Ok(format!("# lost: {error}\n").into())
+            Ok(format!("{LOST}{error}\n").into())
         }
         found => found,
     }
@@ -51,16 +52,14 @@ pub(crate) fn with_losses(run: &RunSummary, blobs: &dyn BlobReader) -> Result<Ru
             Err(error) if error.is_loss() => {
                 let message = format_error_chain(&error);
                 tracing::error!(target: LOG_TARGET, problem = spec.name, message, "a verdict is lost");
-                let class = FailureClass::InfraFatal;
-                problem.outcome = ProblemOutcome::Error(Failure { class, message });
+                problem.outcome = ProblemOutcome::Error(Failure::new(FailureClass::InfraFatal, message));
             }
             Err(error) => return Err(error),
         }
     }
 
     if run.status == RunState::Complete {
-        let reason = "verdicts are lost".to_owned();
-        run.status = RunState::Incomplete { reason };
+        run.status = RunState::incomplete("verdicts are lost");
     }
     Ok(run)
 }

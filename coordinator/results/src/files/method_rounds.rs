@@ -8,7 +8,7 @@ use roundhouse_answers::assertion::expected_value;
 use roundhouse_core::views::summary::{ProblemSummary, TestRunResult, TestRunSummary};
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::evaluation::failed_case::FailedCase;
-use roundhouse_proto::external_method::{EMPTY_LOG, LOG_HEADING};
+use roundhouse_proto::file_marks::{EMPTY_LOG, LOG_HEADING, METHOD_REPORT};
 use roundhouse_proto::{
     Case, CaseResult, Digest, Payload, ProblemSpec, SessionEvent, SessionSettings, Tier, Verdict, task,
 };
@@ -27,13 +27,11 @@ const RUNS_MAX: usize = 10;
 const FAILURES_MAX: usize = 5;
 /// It describes no further failed test once those descriptions have this many bytes.
 const FAILURE_BYTES_MAX: usize = 8_000;
-/// How every report of an external method begins, and none of a built-in method.
-const OPENING: &str = "The method";
 
 /// Splits the contents of a `report_iteration.txt` into the report and, in an external method's last round, the log. The
 /// log is [`EMPTY_LOG`] if the method printed nothing.
 pub fn split_log(file: &str) -> (&str, Option<&str>) {
-    if !file.starts_with(OPENING) {
+    if !file.starts_with(METHOD_REPORT) {
         return (file, None);
     }
 
@@ -107,7 +105,7 @@ impl<'a> MethodRounds<'a> {
             "report of a round",
             self.blobs,
         )?);
-        let is_only_a_placeholder = stored.starts_with(OPENING) && split_log(&stored).1.is_none();
+        let is_only_a_placeholder = stored.starts_with(METHOD_REPORT) && split_log(&stored).1.is_none();
         if !is_only_a_placeholder {
             report += &format!("\n{stored}");
         }
@@ -136,7 +134,7 @@ impl<'a> MethodRounds<'a> {
         }
 
         let lines = match call_count {
-            0 => return format!("{OPENING} made no call in this round.\n"),
+            0 => return format!("{METHOD_REPORT} made no call in this round.\n"),
             1 => format!("line {}", earlier_count + 1),
             _ => format!("lines {} to {}", earlier_count + 1, earlier_count + call_count),
         };
@@ -145,7 +143,7 @@ impl<'a> MethodRounds<'a> {
             .map(|(role, count)| format!("{count} as {role}"))
             .collect();
         format!(
-            "{OPENING} made {} in this round: {} ({lines} of {TRANSCRIPT_FILE}).\n",
+            "{METHOD_REPORT} made {} in this round: {} ({lines} of {TRANSCRIPT_FILE}).\n",
             counted(call_count, "call"),
             one_line(&roles.join(", "), NAME_CHARS_MAX)
         )

@@ -25,7 +25,8 @@ use roundhouse_core::views::summary::RunSummary;
 use roundhouse_proto::run::benchmark::ComparatorOrigin;
 use roundhouse_proto::{
     Completion, Digest, ExtractionRule, ExtractionVersion, FinalChoice, FinishReason, GenerationMethod,
-    RemarkForm, RepeatRules, Sampling, SessionSettings, Speaker, StopReason, TesterMode, Usage, is_default,
+    Remark, RepeatRules, Sampling, SessionSettings, Speaker, StopReason, TesterMode, Usage, is_default,
+    old_sentences,
 };
 use roundhouse_storage::new_file::NewFile;
 use serde::{Deserialize, Serialize, Serializer};
@@ -355,7 +356,7 @@ impl RecordingPlan {
                         line,
                         source,
                     })?;
-                if RemarkForm::RAISED_LIMIT.is_among(&call.remarks) {
+                if call.has_raised_limit() {
                     cut_off_usage = call.usage;
                     continue;
                 }
@@ -401,6 +402,21 @@ struct TranscriptCall {
     duration_ms: u64,
     #[serde(default, skip_serializing)]
     remarks: Vec<String>,
+    #[serde(default, skip_serializing)]
+    typed_remarks: Option<Vec<Remark>>,
+}
+
+impl TranscriptCall {
+    /// Whether the answer was set aside, because it made the run raise its limit.
+    fn has_raised_limit(&self) -> bool {
+        match &self.typed_remarks {
+            Some(remarks) => remarks.iter().any(Remark::is_raised_limit),
+            None => self
+                .remarks
+                .iter()
+                .any(|sentence| old_sentences::remark(sentence).is_raised_limit()),
+        }
+    }
 }
 
 fn as_digest<S: Serializer>(text: &str, serializer: S) -> Result<S::Ok, S::Error> {

@@ -5,9 +5,10 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary};
+use roundhouse_proto::file_marks::{NO_PROGRAM, STOP_REASON};
 use roundhouse_proto::{
-    FinishReason, Language, MethodEnding, Payload, ProblemSpec, SessionEvent, SessionSettings, Speaker,
-    StopReason, Usage,
+    FinishReason, Language, MethodEnding, Payload, ProblemSpec, Remark, SessionEvent, SessionSettings,
+    Speaker, StopReason, Usage,
 };
 use roundhouse_text::line::one_line;
 use serde::Serialize;
@@ -276,8 +277,10 @@ struct TranscriptLine<'a> {
     finish: FinishReason,
     usage: Option<Usage>,
     duration_ms: u64,
-    #[serde(skip_serializing_if = "<[String]>::is_empty")]
-    remarks: &'a [String],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    remarks: Vec<String>,
+    #[serde(skip_serializing_if = "<[Remark]>::is_empty")]
+    typed_remarks: &'a [Remark],
     #[serde(skip_serializing_if = "Option::is_none")]
     unaccounted: Option<NonZeroU32>,
     /// For a call of an external method, the complete request and any tool calls in the reply.
@@ -341,7 +344,8 @@ fn transcript(
                 finish: *finish,
                 usage: *usage,
                 duration_ms: *duration_ms,
-                remarks,
+                remarks: Remark::texts(remarks),
+                typed_remarks: remarks,
                 unaccounted: NonZeroU32::new(*unaccounted),
                 exchange: exchange
                     .transpose()?
@@ -374,12 +378,12 @@ pub(crate) fn final_solution(
     }
 
     let stopped = |reason: StopReason| {
-        let notes = generation.map(|generation| generation.notes.join("\n"));
+        let notes = generation.map(|generation| Remark::texts(&generation.notes).join("\n"));
         let details = match notes {
             Some(notes) if !notes.is_empty() => format!("notes:\n{notes}"),
             _ => String::new(),
         };
-        (format!("stop reason: {reason}"), details)
+        (format!("{STOP_REASON}{reason}"), details)
     };
     let (heading, reason) = match (&problem.outcome, generation) {
         (ProblemOutcome::Error(failure), _) => ("infrastructure error:".to_owned(), failure.message.clone()),
@@ -400,7 +404,7 @@ pub(crate) fn final_solution(
 /// declaration.
 fn failed_program(language: Language, heading: &str, reason: &str) -> String {
     let mark = &language.definition().comment;
-    let mut program = format!("{mark} Generation failed\n{mark} {heading}\n");
+    let mut program = format!("{mark} {NO_PROGRAM}\n{mark} {heading}\n");
     for line in reason.lines().take(REASON_LINES_MAX) {
         let line = one_line(line, REASON_LINE_CHARS_MAX);
         program.push_str(format!("{mark} {line}").trim_end());

@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 use roundhouse_proto::is_default;
 use serde::{Deserialize, Serialize};
 
-/// How the message about a sample without a program begins.
-pub(crate) const NO_PROGRAM: &str = "no program";
-
 /// Parts of the messages about a missing library.
 const NO_LIBRARY: [&str; 11] = [
     "ModuleNotFoundError",
@@ -70,6 +67,9 @@ pub struct FailureWarning {
     pub total: usize,
     /// The commonest message, as `example` has it. It may be a program's output.
     pub message: String,
+    /// Why that sample failed. Older summaries leave this out.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cause: Option<FailureCause>,
     /// The number of samples with that message, apart from names and numbers.
     pub with_message: usize,
     /// The name of the first such sample.

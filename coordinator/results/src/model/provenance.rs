@@ -8,7 +8,7 @@ use roundhouse_core::run::observed::ObservedFacts;
 use roundhouse_core::run::{DataSet, ModelAt, RunSource, RunSpec};
 use roundhouse_proto::{
     CallRules, CaseRules, Completion, Digest, ExternalMethod, ExtractionRule, ExtractionVersion, Isolation,
-    Limits, RepeatRules, RunId, Sampling, is_default,
+    Limits, Remark, RepeatRules, RunId, Sampling, is_default,
 };
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
 use serde::de::Error as _;
@@ -78,6 +78,9 @@ pub(crate) struct Provenance {
     /// Deduplicated notes about unusual events during model calls, ordered by problem and then by position in the
     /// session.
     pub(crate) remarks: Vec<String>,
+    /// The same remarks as facts, which are the only form that the code reads.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) typed_remarks: Vec<Remark>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) remarks_left_out: usize,
     pub(crate) sampling: Sampling,
@@ -300,9 +303,8 @@ impl Provenance {
     /// Whether a parameter was left out or lowered. Calls that were stored without their parameters say so only in a
     /// remark, also in a summary that this release writes for them.
     fn remarks_mention_change(&self, name: &str) -> bool {
-        let beginnings = [format!("`{name}` is left out"), format!("`{name}` is lowered")];
-        let mut remarks = self.remarks.iter();
-        remarks.any(|remark| beginnings.iter().any(|words| remark.starts_with(words)))
+        let mut remarks = self.typed_remarks.iter();
+        remarks.any(|remark| remark.changed_parameter() == Some(name))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The cost of a sample, and the results of retrying until a sample passes the public tests.
 
-pub use roundhouse_core::runs::error_cause::ErrorCause;
+pub use roundhouse_proto::ErrorCause;
 use serde::{Deserialize, Serialize};
 
 use crate::statistics::pass_at::PassAt;

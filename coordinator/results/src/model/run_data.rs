@@ -350,7 +350,7 @@ impl From<ProblemResult> for SampleTableRow {
             points_max: result.points_max,
             passed_public: result.passed_public,
             public_score: result.public_score,
-            error_cause: result.error.as_ref().map(ErrorCause::from_failure),
+            error_cause: result.error.as_ref().map(|failure| failure.cause),
             calls: Vec::new(),
             examples_unjudged: result.examples_unjudged,
             changes: changes::classify(&result),

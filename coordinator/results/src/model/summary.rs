@@ -174,6 +174,9 @@ pub struct SummaryDocument {
     /// The name of the run's state, as in `status --json`.
     #[serde(deserialize_with = "empty_if_null")]
     pub(crate) state: String,
+    /// Present only if the run has stopped, because its budget is used up.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) budget_used_up: bool,
     /// Present only if the run has no score, because it only generated its programs.
     #[serde(skip_serializing_if = "is_default")]
     pub unjudged: bool,

@@ -1,9 +1,8 @@
 //! The notes, the hints and the progress that an ordinary run prints on standard error.
 
-use roundhouse_core::limits::reservations::HOLD_NOTICE;
-use roundhouse_proto::RemarkForm;
-
-use super::fill;
+use roundhouse_core::run::ReportLanguage;
+use roundhouse_proto::{Notice, Remark};
+use roundhouse_text::number::thousands;
 
 words! {
     /// The notes and hints of a run, without their labels, for one language. `{}` is a placeholder for a value.
@@ -26,13 +25,6 @@ words! {
         more_workers "生成时大部分时间都在等待网络; 要同时生成更多样本, 请使用 `--workers N`" "generation mostly waits for the network; to generate more samples at once, use `--workers N`",
         judging_with "使用 {} 评测, 沙箱的隔离级别为 `{}`" "judging with {}, in a sandbox with the isolation `{}`",
         and " 和 " " and ",
-        raised_limit "模型的推理被截断, 因此该调用已重发, 之后的调用最多可用 {} 个 token; 要自己设定上限, 请使用 `--max-tokens`" "the model's reasoning was cut off, so that call is repeated, and its calls now get up to {} tokens; to choose the limit yourself, use `--max-tokens`",
-        exceeded_limit "有回答的 token 数超出了上限; 服务器可能没有把推理计入 `max_tokens`" "an answer has more tokens than its limit allows; the server may leave reasoning out of `max_tokens`",
-        second_limit "之后的调用还会带上 `max_completion_tokens`, 因此 token 上限可能会截断推理" "calls now have `max_completion_tokens` too, so their token limit may cut the reasoning off",
-        outgrown_context "有回答超出了 Ollama 的上下文 ({} 个 token)" "an answer has outgrown Ollama's context of {} tokens",
-        small_context "Ollama 的上下文可能容纳不下 {} 个 token 的回答, 而上下文一旦用满, 模型就会丢失题目; 请提高 `OLLAMA_CONTEXT_LENGTH`, 或设置一个放得下的 `--max-tokens`" "Ollama's context may be too small for answers of {} tokens, and the model loses its prompt once the context is full; raise `OLLAMA_CONTEXT_LENGTH`, or set a `--max-tokens` that fits",
-        answering_model "请求的是 `{}`, 服务器用 `{}` 作答" "the server answers `{}` with `{}`",
-        budget_holds_calls "剩余的预算已预留给进行中的调用, 因此部分进程在等待; 调高预算可以同时进行更多调用" "the budget holds some slots back, because what is left of it is reserved for the calls in progress; a higher budget lets more calls run at once",
         no_program "{} 没有完整的程序 (例如回答被截断), 计为失败; 原因见最终结果" "{} has no complete program, for example because the answer was cut off; it counts as failed, and the results give the cause",
         evaluation_time "评估耗时从生成结束时算起; 各评估进程合计工作了 {} 秒" "Evaluation time counts from the end of generation; evaluation slots were busy for {} s in total",
         tests_after_failure "程序首次出错之后的测试占了评测时间的 {}%" "tests after a program's first failure took {} % of the judging time",
@@ -46,36 +38,42 @@ words! {
     }
 }
 
-impl NoteTexts {
-    /// Translates a notice from a worker or the coordinator, if an ordinary run may have it. They send only English.
-    pub fn notice(&self, english: &str) -> String {
-        if english == HOLD_NOTICE {
-            return self.budget_holds_calls.to_owned();
+/// Gives a notice its words. Only those that an ordinary run may have are translated.
+pub fn notice_text(notice: &Notice, lang: ReportLanguage) -> String {
+    let translated = match (lang, notice) {
+        (ReportLanguage::En, _) | (_, Notice::Estimate { .. } | Notice::Other(_)) => None,
+        (ReportLanguage::Zh, Notice::Remark(remark)) => chinese_remark(remark),
+        (ReportLanguage::Zh, Notice::BudgetHoldsCalls) => Some(
+            "剩余的预算已预留给进行中的调用, 因此部分进程在等待; 调高预算可以同时进行更多调用".to_owned(),
+        ),
+    };
+    translated.unwrap_or_else(|| notice.to_string())
+}
+
+fn chinese_remark(remark: &Remark) -> Option<String> {
+    Some(match remark {
+        Remark::RaisedLimit { tokens } => format!(
+            "模型的推理被截断, 因此该调用已重发, 之后的调用最多可用 {} 个 token; 要自己设定上限, 请使用 `--max-tokens`",
+            thousands(*tokens)
+        ),
+        Remark::ExceededLimit => {
+            "有回答的 token 数超出了上限; 服务器可能没有把推理计入 `max_tokens`".to_owned()
         }
-        for (form, template) in [
-            (RemarkForm::RAISED_LIMIT, self.raised_limit),
-            (RemarkForm::OUTGROWN_CONTEXT, self.outgrown_context),
-            (RemarkForm::SMALL_CONTEXT, self.small_context),
-        ] {
-            if let Some(subject) = form.subject_of(english) {
-                return fill(template, &[&subject]);
-            }
+        Remark::SecondLimit => {
+            "之后的调用还会带上 `max_completion_tokens`, 因此 token 上限可能会截断推理".to_owned()
         }
-        for (form, text) in [
-            (RemarkForm::EXCEEDED_LIMIT, self.exceeded_limit),
-            (RemarkForm::SECOND_LIMIT, self.second_limit),
-        ] {
-            if form.subject_of(english).is_some() {
-                return text.to_owned();
-            }
+        Remark::OutgrownContext { tokens } => {
+            format!("有回答超出了 Ollama 的上下文 ({} 个 token)", thousands(*tokens))
         }
-        if let Some(models) = RemarkForm::ANSWERING_MODEL.subject_of(english)
-            && let Some((asked, reported)) = models.split_once("` with `")
-        {
-            return fill(self.answering_model, &[&asked, &reported]);
+        Remark::SmallContext { tokens } => format!(
+            "Ollama 的上下文可能容纳不下 {} 个 token 的回答, 而上下文一旦用满, 模型就会丢失题目; 请提高 `OLLAMA_CONTEXT_LENGTH`, 或设置一个放得下的 `--max-tokens`",
+            thousands(*tokens)
+        ),
+        Remark::AnsweringModel { asked, reported } => {
+            format!("请求的是 `{asked}`, 服务器用 `{reported}` 作答")
         }
-        english.to_owned()
-    }
+        _ => return None,
+    })
 }
 
 words! {

@@ -3,9 +3,6 @@
 
 use serde::Serialize;
 
-/// How `status` in summary.json begins if a budget has stopped the run.
-pub(crate) const BUDGET_STATUS: &str = "incomplete (budget: ";
-
 words! {
     /// The UI strings for one language, each named after its English text. `{}` is a placeholder for a value.
     #[derive(Serialize)]
@@ -289,8 +286,6 @@ impl PageTexts {
             "awaits-tests" => self.awaits_tests,
             "awaits-worker" => self.awaits_worker,
             "lost" => self.disconnected,
-            // The amounts after this are only the run's share of its experiment's budget, which may be zero.
-            status if status.starts_with(BUDGET_STATUS) => self.budget_used_up,
             other => other,
         }
     }

@@ -4,9 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
-use roundhouse_core::limits::reservations::HOLD_NOTICE;
-use roundhouse_proto::RemarkForm;
+use roundhouse_proto::{Notice, Remark};
 
+use super::notes::notice_text;
 use super::*;
 
 /// The files that may contain Chinese text.
@@ -140,15 +140,29 @@ fn english_table_mirrors_chinese_table() {
 #[test]
 fn common_notices_are_translated() {
     let common = [
-        HOLD_NOTICE.to_owned(),
-        RemarkForm::RAISED_LIMIT.about("131,072"),
-        "the server answers `a` with `b`".to_owned(),
+        Notice::BudgetHoldsCalls,
+        Notice::Remark(Remark::RaisedLimit { tokens: 131_072 }),
+        Notice::Remark(Remark::AnsweringModel {
+            asked: "a".to_owned(),
+            reported: "b".to_owned(),
+        }),
     ];
     for notice in common {
-        assert_eq!(EN.notes.notice(&notice), notice);
-        assert!(ZH.notes.notice(&notice).contains(is_chinese), "{notice}");
+        assert!(
+            !notice_text(&notice, ReportLanguage::En).contains(is_chinese),
+            "{notice}"
+        );
+        assert!(
+            notice_text(&notice, ReportLanguage::Zh).contains(is_chinese),
+            "{notice}"
+        );
     }
-    assert_eq!(ZH.notes.notice("the run resumes"), "the run resumes");
+
+    let same_words = Notice::BudgetHoldsCalls.to_string();
+    assert_eq!(
+        notice_text(&same_words.as_str().into(), ReportLanguage::Zh),
+        same_words
+    );
 }
 
 #[test]

@@ -245,10 +245,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
         at_ms: 0,
         calls_unaccounted: 0,
         last_failure: None,
-        state: StoredState::Settled(JobOutcome::Error(Failure {
-            class: FailureClass::Model,
-            message: "gone".to_owned(),
-        })),
+        state: StoredState::Settled(JobOutcome::Error(Failure::new(FailureClass::Model, "gone"))),
         history: LeaseHistory::default(),
     };
     let mut writes = vec![StoreWrite::Run(record)];

@@ -143,12 +143,18 @@ impl ControlService {
         let unwritten = self.unwritten.borrow().get(&run).cloned();
         let dir = self.registry.dir_of(run).unwrap_or_default();
         let subdirectory = self.registry.entry(run).map(|entry| entry.name.clone());
-        let failure_warning = self.failure_warnings.borrow().get(&run).cloned();
+        let failure_warning = self
+            .failure_warnings
+            .borrow()
+            .get(&run)
+            .cloned()
+            .unwrap_or_default();
 
         let mut status = v1::RunStatus {
             unwritten: status::cut(unwritten.unwrap_or_default()),
             subdirectory,
-            failure_warning: failure_warning.unwrap_or_default(),
+            failure_warning: failure_warning.text,
+            failure_topic: failure_warning.topic,
             ..status::run_to_wire(view, &dir.to_string_lossy(), Some(&self.url))
         };
 

@@ -215,7 +215,7 @@ async fn worker_messages_fit_in_records() {
         program: Some(text()),
         stop_reason: StopReason::RoundLimit,
         patched: vec!["import sys".to_owned(), hostile.clone()],
-        notes: vec!["tester, round 1: no usable case".to_owned(); 300],
+        notes: vec![Remark::other("tester, round 1: no usable case"); 300],
         unaccounted: 0,
     };
     let msg = WorkerMsg::Session {
@@ -261,10 +261,7 @@ async fn worker_messages_fit_in_records() {
     MemoryStore::new().commit(&writes).unwrap();
 
     let failed = JobResult::Failed {
-        failure: Failure {
-            class: FailureClass::Job,
-            message: hostile.clone(),
-        },
+        failure: Failure::new(FailureClass::Job, hostile.clone()),
         unaccounted: 0,
     };
     for msg in [

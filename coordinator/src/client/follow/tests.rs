@@ -7,6 +7,7 @@ use std::sync::Arc;
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::wire::v1::problem_update::Step;
 use roundhouse_proto::wire::v1::run_update::What;
+use roundhouse_proto::{Failure, FailureClass, Notice};
 
 use super::*;
 use crate::client::fake::{Fake, Watch, file, status};
@@ -103,10 +104,7 @@ fn step(index: u64, step: Step) -> What {
 }
 
 fn no_key() -> Step {
-    Step::NotGenerated(v1::Failure {
-        class: v1::FailureClass::Model.into(),
-        message: "no key".to_owned(),
-    })
+    Step::NotGenerated(Failure::new(FailureClass::Model, "no key").into())
 }
 
 fn follower(out: &mut Vec<u8>) -> RunFollower<&mut Vec<u8>> {
@@ -212,8 +210,12 @@ fn stuck(whys: &[&str]) -> What {
 
 #[test]
 fn notices_are_deduplicated_and_sanitised() {
-    let notice = || What::Notice("a key is refused\nreally\x1b[2J".to_owned());
-    let (_, stderr_lines) = followed(vec![notice(), notice(), What::Notice("another".to_owned())]);
+    let notice = || What::Notice(Notice::from("a key is refused\nreally\x1b[2J").into());
+    let (_, stderr_lines) = followed(vec![
+        notice(),
+        notice(),
+        What::Notice(Notice::from("another").into()),
+    ]);
     assert_eq!(
         stderr_lines,
         ["note: a key is refused really [2J", "note: another"]

@@ -45,7 +45,7 @@ async fn client_sees_more_runs_than_one_page() {
     let cancel = v1::CancelRequest {
         run: finished.run.into(),
         reason: String::new(),
-        is_for_edit: None,
+        cause: v1::CancelCause::Other.into(),
     };
     client.control().cancel(cancel).await.unwrap();
     let is_finished = async || {

@@ -28,7 +28,10 @@ type Outgoing<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 pub(crate) fn status(id: u128) -> v1::RunStatus {
     v1::RunStatus {
         reasoning_max_tokens: None,
-        is_cancelled_for_edit: None,
+        cancel_cause: v1::CancelCause::Unspecified.into(),
+        is_shut_out: false,
+        stopping_cost_micros: None,
+        failure_topic: String::new(),
         run: Bytes::copy_from_slice(Uuid::from_u128(id).as_bytes()),
         dir: "baseline_outputs/run_20260209_153045".to_owned(),
         state: v1::RunState::Active.into(),
@@ -113,7 +116,7 @@ pub(crate) fn fleet_of_three() -> Vec<SeenWorker> {
     generation.endpoints = vec![
         v1::EndpointOffer {
             name: "deepseek".to_owned(),
-            benched: Some("401 Unauthorized".to_owned()),
+            benched: Some(roundhouse_proto::KeyRefusal::new("401 Unauthorized").into()),
             server: None,
             command: None,
             has_key: false,

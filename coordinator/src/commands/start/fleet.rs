@@ -35,7 +35,7 @@ impl KnownWorkers {
             }
 
             for offer in &view.endpoints {
-                let Some(reason) = &offer.unusable else { continue };
+                let Some(refusal) = &offer.unusable else { continue };
                 let was_unusable = before
                     .iter()
                     .flat_map(|seen| &seen.endpoints)
@@ -44,7 +44,7 @@ impl KnownWorkers {
                     lines.push(Message::warning(format!(
                         "worker {name} is not accepted by the endpoint {}: {}",
                         one_line(&offer.name, NAME_CHARS_MAX),
-                        one_line(reason, MESSAGE_CHARS_MAX)
+                        one_line(&refusal.reason, MESSAGE_CHARS_MAX)
                     )));
                 }
             }
@@ -159,7 +159,7 @@ mod tests {
         let mut fleet = KnownWorkers::default();
         fleet.changes(&[view(1)]);
         let mut unusable = view(1);
-        unusable.endpoints[0].unusable = Some("401\nno".to_owned());
+        unusable.endpoints[0].unusable = Some(roundhouse_proto::KeyRefusal::new("401\nno"));
         let lines = fleet.changes(&[unusable.clone()]);
         assert_eq!(
             lines,

@@ -16,6 +16,7 @@ use roundhouse_runtime::access::CredentialRole;
 use roundhouse_runtime::log::Message;
 use roundhouse_server::comparisons::ComparisonStore;
 use roundhouse_server::driver::DriverHandle;
+use roundhouse_server::failure_watch::EarlyFailures;
 use roundhouse_server::rpc::{RequestTracker, only_rounds_left, warning};
 use roundhouse_server::{CoordinatorServer, CoordinatorUrl};
 use tokio::sync::watch;
@@ -141,11 +142,11 @@ impl ServerObserver for CoordinatorMonitor {
                 SCREEN.print_message(format!("note: run {name}: {notice}"));
             }
             ProgressEvent::Warning(text) => {
-                let text = one_line(&text, REASON_MAX_BYTES);
+                let text = one_line(&text.to_string(), REASON_MAX_BYTES);
                 SCREEN.print_message(Message::warning(format!("run {name}: {text}")));
             }
             ProgressEvent::Notice(notice) => {
-                let notice = one_line(&notice, MESSAGE_CHARS_MAX);
+                let notice = one_line(&notice.to_string(), MESSAGE_CHARS_MAX);
                 SCREEN.print_message(format!("note: run {name}: {notice}"));
             }
             ProgressEvent::Paused(summary) => {
@@ -167,11 +168,15 @@ impl ServerObserver for CoordinatorMonitor {
         Some(RunEnd::Stopped)
     }
 
-    fn on_failure_warning(&mut self, run: RunId, warning: &str) {
+    fn on_failure_warning(&mut self, run: RunId, warning: &EarlyFailures) {
         if self.own_run == Some(run) {
             self.early_warning = EarlyWarning::Printed;
         }
-        self.print(Message::warning(format!("{}: {warning}", self.subject(run))));
+        self.print(Message::warning(format!(
+            "{}: {}",
+            self.subject(run),
+            warning.text
+        )));
     }
 
     fn subject(&self, run: RunId) -> String {
@@ -375,7 +380,7 @@ impl CoordinatorMonitor {
 fn why(state: &RunState) -> Option<String> {
     match state {
         RunState::Active | RunState::Complete => None,
-        RunState::Incomplete { reason } => Some(one_line(reason, MESSAGE_CHARS_MAX)),
+        RunState::Incomplete { reason, .. } => Some(one_line(reason, MESSAGE_CHARS_MAX)),
         RunState::Paused { .. } | RunState::Cancelled { .. } => {
             Some(one_line(&state_text(state), MESSAGE_CHARS_MAX))
         }

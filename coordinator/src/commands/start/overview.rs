@@ -136,7 +136,7 @@ mod tests {
             !after(Event::CancelRequested {
                 run,
                 reason,
-                cause: None
+                cause: roundhouse_proto::CancelCause::Other
             })
             .is_done()
         );

@@ -281,7 +281,10 @@ mod tests {
         let reason = "why".to_owned();
         let cancelled = already_submitted_message(
             RunId(uuid::Uuid::nil()),
-            Some(&RunState::Cancelled { reason }),
+            Some(&RunState::Cancelled {
+                cause: roundhouse_proto::CancelCause::Other,
+                reason,
+            }),
             &url,
         );
         assert_eq!(

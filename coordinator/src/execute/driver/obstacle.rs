@@ -32,29 +32,28 @@ impl Obstacle {
         name: impl Fn(usize) -> String,
         spent: impl FnOnce() -> anyhow::Result<Spending>,
     ) -> anyhow::Result<Omission> {
-        let end_of = |baseline: usize, reason: &str, hint: &str| Omission {
-            reason: format!(
+        let end_of = |baseline: usize, reason: &str, hint: &str| {
+            let reason = format!(
                 "the baseline `{}` gets no more samples, because {reason}",
                 name(baseline)
-            ),
-            remedy: OmissionRemedy::Hint(hint.to_owned()),
+            );
+            Omission::new(reason, OmissionRemedy::Hint(hint.to_owned()))
         };
 
         Ok(match self {
             Self::NoBudget(wanted) => ask_for_budget(&wanted, spent()?),
-            Self::BrokenMethods => Omission {
-                reason: "the baseline is left out, because the method has no result to compare it with"
-                    .to_owned(),
-                remedy: OmissionRemedy::OtherRun,
-            },
-            Self::UnfinishedSource(source) => Omission {
-                reason: format!(
+            Self::BrokenMethods => Omission::new(
+                "the baseline is left out, because the method has no result to compare it with".to_owned(),
+                OmissionRemedy::OtherRun,
+            ),
+            Self::UnfinishedSource(source) => Omission::new(
+                format!(
                     "`{}` has not started, because it takes samples from `{}`, which is unfinished",
                     name(run),
                     name(source)
                 ),
-                remedy: OmissionRemedy::OtherRun,
-            },
+                OmissionRemedy::OtherRun,
+            ),
             Self::OtherSettings { baseline } => end_of(
                 baseline,
                 "its checkpoint has changed",
@@ -75,9 +74,13 @@ impl Obstacle {
 /// Estimates the remaining stages, and the budget that allows them.
 fn ask_for_budget(wanted: &WantedStage, spent: Spending) -> Omission {
     let tokens = wanted.plan.remaining_tokens.unwrap_or(0.0);
-    let estimate = match wanted.plan.remaining_usd {
-        Some(usd) if wanted.has_prices && usd > 0.0 => format!("${:.2}", usd.max(0.01)),
-        Some(_) | None => format!("{} tokens", thousands(tokens as u64)),
+    let dollars = wanted
+        .plan
+        .remaining_usd
+        .filter(|usd| wanted.has_prices && *usd > 0.0);
+    let estimate = match dollars {
+        Some(usd) => format!("${:.2}", usd.max(0.01)),
+        None => format!("{} tokens", thousands(tokens as u64)),
     };
 
     Omission {
@@ -88,5 +91,6 @@ fn ask_for_budget(wanted: &WantedStage, spent: Spending) -> Omission {
         ),
         // A run that was started without prices would refuse a budget in dollars.
         remedy: OmissionRemedy::Budget(spent.tokens + (tokens * BUDGET_MARGIN) as u64),
+        dollars,
     }
 }

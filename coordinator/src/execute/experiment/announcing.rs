@@ -5,7 +5,7 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_text::number::thousands;
 use roundhouse_text::quote::quoted;
 
-use crate::console::messages::{hint, note, notice, warning};
+use crate::console::messages::{self, hint, kept, note, notice, warning};
 use crate::console::verbosity;
 use crate::execute::driver::REPEATS_MAX;
 use crate::execute::planned::PlannedRun;
@@ -74,11 +74,12 @@ pub(crate) fn repeat(count: u32) {
 }
 
 /// Says what is left out. `command` continues the experiment.
-pub(crate) fn omission(Omission { reason, remedy }: &Omission, command: &TypedCommand) {
-    match remedy {
+pub(crate) fn omission(omission: &Omission, command: &TypedCommand) {
+    let reason = &omission.reason;
+    match &omission.remedy {
         OmissionRemedy::OtherRun => notice!("{reason}"),
         OmissionRemedy::Budget(tokens) => {
-            notice!("{reason}");
+            messages::print(kept(format!("note: {reason}")).with_dollars(omission.dollars));
             hint!("continue with `{command} --budget-tokens {tokens}`");
         }
         OmissionRemedy::Hint(text) => {

@@ -8,20 +8,19 @@ pub mod upload;
 mod upload_progress;
 
 use roundhouse_core::limits::pricing::RunBudget;
-use roundhouse_core::record::CancelCause;
 use roundhouse_core::run::{RunSource, RunSpec};
-use roundhouse_core::runs::error_cause::RetryScope;
+use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
-use roundhouse_proto::{Digest, RunId};
+use roundhouse_proto::{CancelCause, Digest, RunId};
 use roundhouse_text::quote::quoted;
 use roundhouse_text::run_id::brief;
 
 use self::upload::upload_and_submit;
 use super::model_check::{self, SampleMix, WaitPolicy};
 use super::plan::PlannedFleetRun;
-use crate::client::run_status::{OUTDATED, REPLACED, is_cancelled_for_edit};
+use crate::client::run_status::is_cancelled_for_edit;
 use crate::client::seen::SeenRun;
 use crate::client::stored_runs::SubmitOutput;
 use crate::client::{ControlPlaneClient, CoordinatorConnection};
@@ -179,7 +178,10 @@ async fn cancel_replaced(
 ) -> anyhow::Result<()> {
     for run in open_replaced_runs(client, subdirectory, spec).await? {
         let name = brief(run);
-        match client.cancel(run, REPLACED, CancelCause::Other).await {
+        match client
+            .cancel(run, "replaced by --new", CancelCause::Replaced)
+            .await
+        {
             Ok(_) => notice!("run {name} is cancelled, because `--new` has replaced it"),
             Err(error) => warning!(
                 "run {name} is replaced, but may still call the model, since it cannot be cancelled: {error}"
@@ -200,8 +202,9 @@ async fn cancel_outdated(client: &CoordinatorConnection, outdated: &[RunId]) -> 
         }
 
         let name = brief(run);
-        match client.cancel(run, OUTDATED, CancelCause::Edit).await {
-            Ok(_) => notice!("run {name} is cancelled, because {OUTDATED}"),
+        let reason = "its method was edited";
+        match client.cancel(run, reason, CancelCause::Edit).await {
+            Ok(_) => notice!("run {name} is cancelled, because {reason}"),
             Err(error) => warning!(
                 "run {name} has an earlier version of the method, but may still call the model, since it cannot be \
                  cancelled: {error}"

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use roundhouse_core::limits::pricing::BudgetUnit;
 use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
 use roundhouse_core::run::{ModelAt, RunSpec};
-use roundhouse_core::runs::error_cause::RetryScope;
+use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::ExternalMethod;
 use roundhouse_proto::diagnostic::Diagnostic;

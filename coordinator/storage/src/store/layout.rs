@@ -30,7 +30,7 @@ pub const RECORD_BYTES_MAX: usize = 8 * 1024;
 
 /// The version of keys and values, and of the specifications that they name. Increment it for any change that older code
 /// would misread. A store gets it with its first commit under this release.
-pub(super) const SCHEMA: u32 = 6;
+pub(super) const SCHEMA: u32 = 7;
 /// First byte of every value.
 const VALUE_VERSION: u8 = 1;
 

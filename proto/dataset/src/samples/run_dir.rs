@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+use roundhouse_proto::file_marks::{LOST, NO_PROGRAM, STOP_REASON};
 use roundhouse_proto::{Digest, Language};
 use roundhouse_text::quote::quoted;
 
@@ -184,12 +185,12 @@ fn is_infrastructure_note(text: &str) -> bool {
     let mut lines = text.lines();
     let first = lines.next().unwrap_or_default();
     let Some(second) = lines.next() else {
-        return first.starts_with("# lost: ");
+        return first.starts_with(LOST);
     };
 
-    let Some(comment_mark) = first.strip_suffix(" Generation failed") else {
+    let Some(comment_mark) = first.strip_suffix(&format!(" {NO_PROGRAM}")) else {
         return false;
     };
     let is_all_comment = text.lines().all(|line| line.starts_with(comment_mark));
-    is_all_comment && !second.contains(" stop reason: ")
+    is_all_comment && !second.contains(STOP_REASON)
 }

@@ -37,8 +37,8 @@ oneof! {
     }),
     Benched(Benched {
         endpoint: name,
-        reason: reason,
-    }) => { WorkerMsg::EndpointUnusable { endpoint, reason } },
+        refusal: required,
+    }) => { WorkerMsg::EndpointUnusable { endpoint, refusal } },
     CallWanted(CallWanted {
         lease: required,
         call,
@@ -54,12 +54,13 @@ oneof! {
         throttled_ms,
         is_broken,
         error: optional(reason),
+        has_remedy,
         visibility: optional(choice(OutputVisibility)),
         failed_tries: if_present,
     }) => {
         WorkerMsg::CallEnded {
             call,
-            end: CallEnd { tokens, answer_tokens, throttled_ms, is_broken, error, visibility, failed_tries },
+            end: CallEnd { tokens, answer_tokens, throttled_ms, is_broken, error, has_remedy, visibility, failed_tries },
         }
     },
     CallsProgressed(CallsProgressed { calls: each(LEASES_MAX) }),
@@ -155,7 +156,7 @@ impl TryFrom<v1::Hello> for Hello {
 
 message!(EndpointOffer {
     name: name,
-    benched: optional(reason),
+    benched: if_present,
     server,
     command,
     has_key,

@@ -246,7 +246,8 @@ fn error_for_invalid_event_names_the_field() {
         stop_reason = 0 => format!("field `stop_reason` of {{}}: expected one of {reasons}, got 0"),
         patched = vec![String::new(), long(REASON_MAX_BYTES)]
             => "field `patched[1]` of {}: expected at most 4096 bytes, got 4097",
-        notes = vec![String::new(); 1_025] => "field `notes` of {}: expected at most 1024 entries, got 1025",
+        notes = vec![v1::Remark::default()] => "field `notes[0].fact` of {}: expected a value, got none",
+        notes = vec![v1::Remark::default(); 1_025] => "field `notes` of {}: expected at most 1024 entries, got 1025",
     );
 }
 

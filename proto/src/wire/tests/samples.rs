@@ -20,6 +20,7 @@ use crate::{
     Language, LeaseId, Limits, Payload, PromptSet, ReferenceMaterial, Role, RunId, Sampling, SessionEvent,
     SessionSettings, Speaker, StopReason, TestSet, TesterMode, Tier, Usage, Verdict, Work, WorkerId,
 };
+use crate::{KeyRefusal, KeyRefusalCause, Remark, TokenBound};
 
 const FAILED_TRIES: FailedTries = FailedTries {
     count: 3,
@@ -57,10 +58,7 @@ pub(super) fn limits() -> Limits {
 pub(super) fn failures() -> Vec<Failure> {
     use FailureClass::{Cancelled, InfraFatal, InfraRetry, Job, Model};
     [Model, Job, InfraRetry, InfraFatal, Cancelled]
-        .map(|class| Failure {
-            class,
-            message: format!("no luck with {class:?}, 中文"),
-        })
+        .map(|class| Failure::new(class, format!("no luck with {class:?}, 中文")))
         .into()
 }
 
@@ -213,7 +211,7 @@ pub(super) fn response_event() -> SessionEvent {
             cache_write: 5,
         }),
         duration_ms: 4,
-        remarks: vec!["temperature is left out".to_owned()],
+        remarks: remarks(),
         unaccounted: 3,
         exchange: Some(Digest::compute(b"exchange")),
         role: Some("planner".to_owned()),
@@ -228,6 +226,39 @@ pub(super) fn response_event() -> SessionEvent {
             system_fingerprint: "fp_1".to_owned(),
         })),
     }
+}
+
+/// Returns one remark of each kind.
+pub(super) fn remarks() -> Vec<Remark> {
+    let name = || "top_p".to_owned();
+    vec![
+        Remark::UnknownFinish {
+            reason: "tired".to_owned(),
+        },
+        Remark::IgnoredParameter { name: name() },
+        Remark::UnsupportedParameter { name: name() },
+        Remark::LoweredToFit {
+            bound: TokenBound::RateLimit,
+        },
+        Remark::LoweredForModel {
+            wanted: 2,
+            allowed: 1,
+        },
+        Remark::LoweredForMethod { tokens: 3 },
+        Remark::RaisedLimit { tokens: 4 },
+        Remark::ExceededLimit,
+        Remark::SecondLimit,
+        Remark::OutgrownContext { tokens: 5 },
+        Remark::SmallContext { tokens: 6 },
+        Remark::AnsweringModel {
+            asked: "a".to_owned(),
+            reported: "b".to_owned(),
+        },
+        Remark::Redrawn,
+        Remark::SeveralPrograms,
+        Remark::OlderExtraction,
+        Remark::other("the answer came in one piece"),
+    ]
 }
 
 pub(super) fn test_request() -> SessionEvent {
@@ -257,7 +288,7 @@ pub(super) fn outcome() -> GenerationOutcome {
         program: Some(blob("program")),
         stop_reason: StopReason::Passed,
         patched: vec!["import sys".to_owned(), "main()".to_owned()],
-        notes: vec!["empty plan: asked again".to_owned()],
+        notes: vec![Remark::other("empty plan: asked again")],
         unaccounted: 4,
     }
 }
@@ -475,7 +506,10 @@ pub(super) fn hello() -> Hello {
             },
             EndpointOffer {
                 name: "deepseek".to_owned(),
-                unusable: Some("402 Insufficient Balance".to_owned()),
+                unusable: Some(KeyRefusal {
+                    cause: KeyRefusalCause::Credit,
+                    reason: "402 Insufficient Balance".to_owned(),
+                }),
                 server: Some(7),
                 command: Some(8),
                 has_key: false,
@@ -606,6 +640,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
             end: CallEnd {
                 failed_tries: Some(FAILED_TRIES),
                 is_broken: true,
+                has_remedy: true,
                 tokens: Some(9),
                 answer_tokens: Some(6),
                 throttled_ms: Some(0),
@@ -618,7 +653,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
         },
         WorkerMsg::EndpointUnusable {
             endpoint: "openai".to_owned(),
-            reason,
+            refusal: KeyRefusal::new(reason),
         },
     ];
     msgs.extend(isolations.map(WorkerMsg::Hello));

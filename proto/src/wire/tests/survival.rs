@@ -10,6 +10,7 @@ use crate::check::{CheckAnswer, CheckQuestion, ModelQuestion};
 use crate::link::{CoordMsg, WorkerMsg};
 use crate::method_files::FileContent;
 use crate::wire::{REASON_MAX_BYTES, WIRE_INLINE_MAX, WireError, v1};
+use crate::{CrashKind, ExpectedBill, Failure, FailureClass, Notice};
 use crate::{
     Digest, EvaluationReport, LeaseId, MethodId, Payload, PromptSet, ReferenceMaterial, ReportedModel,
     TestSet,
@@ -166,4 +167,24 @@ fn long_reason_is_truncated_at_char_boundary() {
     let kept = format!("a{}", "中".repeat((REASON_MAX_BYTES - 1) / 3));
     let sent = v1::WorkerMsg::from(WorkerMsg::Goodbye { reason });
     assert_eq!(WorkerMsg::try_from(sent), Ok(WorkerMsg::Goodbye { reason: kept }));
+}
+
+#[test]
+fn notices_and_causes_round_trip() {
+    let estimate = Notice::Estimate {
+        basis: 5,
+        total: 100,
+        bill: ExpectedBill {
+            tokens: 1e6,
+            dollars: Some(2.5),
+        },
+        minutes_left: 3,
+    };
+    let remarks = samples::remarks().into_iter().map(Notice::Remark);
+    for notice in remarks.chain([estimate, Notice::BudgetHoldsCalls, "the run resumes".into()]) {
+        assert_round_trips::<Notice, v1::Notice>(&notice);
+    }
+
+    let crash = Failure::new(FailureClass::Job, "no terminal").into_crash(Some(CrashKind::NoDebugger));
+    assert_round_trips::<Failure, v1::Failure>(&crash);
 }

@@ -148,7 +148,7 @@ mod tests {
         let answer = "    return x\n\n# Tests\ndef check(";
         let held = run(&task(HEAD), answer, LENGTH);
         assert_eq!(held.program().unwrap(), format!("{HEAD}    return x\n"));
-        assert_eq!(held.outcome().notes, Vec::<String>::new());
+        assert_eq!(held.outcome().notes, []);
         let stop = task(HEAD).completion.unwrap().stop;
         let calls = Vec::from_iter(held.calls.iter().map(|call| (&call.messages, &call.kind)));
         assert_eq!(

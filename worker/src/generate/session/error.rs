@@ -70,6 +70,6 @@ impl From<SessionError> for Failure {
             }
         };
         let message = format!("{:#}", anyhow::Error::new(error));
-        Self { class, message }
+        Self::new(class, message)
     }
 }

@@ -223,7 +223,7 @@ fn each_round_ends_with_its_test_report() {
 #[test]
 fn unusable_answers_are_recorded_in_notes() {
     assert_eq!(
-        held(&script("no_code_then_asked_again")).outcome().notes,
+        Remark::texts(&held(&script("no_code_then_asked_again")).outcome().notes),
         [
             "analyst, round 0: empty plan, asked again",
             "coder, round 0: no program, asked again",
@@ -231,7 +231,7 @@ fn unusable_answers_are_recorded_in_notes() {
         ]
     );
     assert_eq!(
-        held(&script("no_cases")).outcome().notes,
+        Remark::texts(&held(&script("no_cases")).outcome().notes),
         [
             "tester, round 0: no usable case, asked again",
             "tester, round 0: no usable case again",
@@ -508,11 +508,7 @@ async fn report_without_verdicts_is_an_infrastructure_error() {
         .unwrap_err();
     assert_eq!(
         failure,
-        Failure {
-            class: FailureClass::InfraRetry,
-            message: "no case of round 0 could be judged".to_owned()
-        }
-        .into()
+        Failure::new(FailureClass::InfraRetry, "no case of round 0 could be judged").into()
     );
 }
 
@@ -551,7 +547,7 @@ fn unjudged_cases_produce_a_note_not_a_failure() {
     };
     assert_eq!(outcome.stop_reason, StopReason::Passed);
     assert_eq!(
-        outcome.notes,
+        Remark::texts(&outcome.notes),
         ["tests, round 0: cases that could not be judged: 1"]
     );
 }
@@ -589,10 +585,7 @@ async fn spent_budget_ends_session_but_errors_interrupt_it() {
     );
     assert_eq!(port.events, []);
 
-    let failure = Failure {
-        class: FailureClass::Model,
-        message: "connection refused".to_owned(),
-    };
+    let failure = Failure::new(FailureClass::Model, "connection refused");
     let mut port = FakePort::default();
     let model = FailingModel(CallError::Interrupted(SessionInterruption::Failed {
         failure: failure.clone(),

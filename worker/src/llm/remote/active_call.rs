@@ -7,7 +7,9 @@ use std::time::Duration;
 use roundhouse_proto::amounts::plural;
 use roundhouse_proto::link::CallEnd;
 use roundhouse_proto::work::FailedTries;
-use roundhouse_proto::{ApiFormat, Failure, FailureClass, FinishReason, RemarkForm, Usage};
+use roundhouse_proto::{
+    ApiFormat, ErrorCause, Failure, FailureClass, FinishReason, KeyRefusal, KeyRefusalCause, Remark, Usage,
+};
 use tokio::time::Instant;
 
 use super::adaptation::OptionalParameter;
@@ -79,8 +81,8 @@ impl<'a> ActiveCall<'a> {
 
         loop {
             let unaccounted = self.unaccounted;
-            if let Some(reason) = model.unusable() {
-                return Err(SessionInterruption::KeyRefused { reason, unaccounted }.into());
+            if let Some(refusal) = model.unusable() {
+                return Err(SessionInterruption::KeyRefused { refusal, unaccounted }.into());
             }
 
             let mut unusable = model.unusable.subscribe();
@@ -211,7 +213,7 @@ impl<'a> ActiveCall<'a> {
     fn filtered_reply(&self, message: &str) -> ModelReply {
         ModelReply {
             finish: FinishReason::ContentFilter,
-            remarks: vec![format!("the prompt was filtered: {message}")],
+            remarks: vec![Remark::other(format!("the prompt was filtered: {message}"))],
             parameters: self.request.record(),
             unaccounted: self.unaccounted,
             ..ModelReply::from_text(String::new())
@@ -238,17 +240,19 @@ impl<'a> ActiveCall<'a> {
         remarks.extend(self.account.remark(request.max_tokens));
         remarks.extend(answer.remarks);
         if self.is_redrawn {
-            remarks.push(RemarkForm::REDRAWN.about(""));
+            remarks.push(Remark::Redrawn);
         }
         if exceeds_limit {
-            remarks.push(RemarkForm::EXCEEDED_LIMIT.about(""));
+            remarks.push(Remark::ExceededLimit);
         }
         remarks.extend(model.remark_on_cut_prompt(call, answer.usage));
 
         let reported = request.expected.reported(&model.endpoint, &answer.model);
         if reported.is_other_than(&call.model) {
-            let models = format!("{}` with `{reported}", call.model);
-            remarks.push(RemarkForm::ANSWERING_MODEL.about(&models));
+            remarks.push(Remark::AnsweringModel {
+                asked: call.model.clone(),
+                reported: reported.to_string(),
+            });
         }
 
         let is_full = answer
@@ -307,8 +311,12 @@ impl<'a> ActiveCall<'a> {
                     Some(_) => message,
                     None => format!("{message} (this worker has no key for it)"),
                 };
+                let cause = fault
+                    .refusal()
+                    .map_or(KeyRefusalCause::Key, ServerRefusal::key_cause);
+                let refusal = KeyRefusal { cause, reason };
                 let unaccounted = self.unaccounted;
-                return Err(SessionInterruption::KeyRefused { reason, unaccounted }.into());
+                return Err(SessionInterruption::KeyRefused { refusal, unaccounted }.into());
             }
             // Retry immediately. This happens at most once per parameter, because the parameter is not sent again.
             Some(RefusalKind::Unsupported(parameter))
@@ -435,9 +443,13 @@ impl<'a> ActiveCall<'a> {
         let endpoint = self.model.name();
         let model = &self.request.call.model;
         let message = format!("endpoint `{endpoint}`, model `{model}`: {reason}");
+        let cause = self
+            .last_fault
+            .as_ref()
+            .map_or(ErrorCause::Loss, RequestFailure::cause);
 
         CallError::Interrupted(SessionInterruption::Failed {
-            failure: Failure::new(FailureClass::Model, message),
+            failure: Failure::new(FailureClass::Model, message).with_cause(cause),
             unaccounted: self.unaccounted,
         })
     }
@@ -466,6 +478,7 @@ fn unanswered(fault: &RequestFailure, message: &str, progress: &AnswerProgress) 
         throttled_ms: (class == ErrorClass::Throttled).then_some(wait_ms),
         is_broken: class == ErrorClass::Passing,
         error: Some(message.to_owned()),
+        has_remedy: fault.has_remedy(),
         visibility: progress.visibility(),
         ..CallEnd::default()
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use roundhouse_proto::Remark;
 use tokio::time::Instant;
 
 use super::quota::KnownQuota;
@@ -57,8 +58,10 @@ impl OptionalParameter {
     ];
 
     /// Returns a note that tells the user that this parameter was omitted.
-    pub(super) fn remark(self) -> String {
-        let left_out = |name| format!("`{name}` is left out: the endpoint does not support it");
+    pub(super) fn remark(self) -> Remark {
+        let left_out = |name: &str| Remark::UnsupportedParameter {
+            name: name.to_owned(),
+        };
         let remark = match self {
             Self::Temperature => return left_out("temperature"),
             Self::TopP => return left_out("top_p"),
@@ -75,7 +78,7 @@ impl OptionalParameter {
                 "the reasoning effort is sent as a budget of tokens: the model has no adaptive thinking"
             }
         };
-        remark.to_owned()
+        Remark::other(remark)
     }
 }
 

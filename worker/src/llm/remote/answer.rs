@@ -2,7 +2,7 @@
 //!
 //! Servers use different names for finish reasons, and some omit the finish reason.
 
-use roundhouse_proto::{FinishReason, RemarkForm, Usage};
+use roundhouse_proto::{FinishReason, Remark, Usage};
 use serde_json::Value;
 
 use self::counts::TokenCounts;
@@ -35,7 +35,7 @@ pub(super) struct ServerAnswer {
     pub(super) finish: FinishReason,
     /// Whether [`FinishReason::Stop`] is only an assumption that must still be confirmed by the token count.
     pub(super) may_be_cut_off: bool,
-    pub(super) remarks: Vec<String>,
+    pub(super) remarks: Vec<Remark>,
 }
 
 /// The text fields of an answer or of one chunk.
@@ -135,7 +135,7 @@ pub(super) struct AnswerBuilder {
     /// Whether any chunk contained an answer field, even an empty one.
     pub(super) has_body: bool,
     /// Notes on anything unusual about the answer.
-    remarks: Vec<String>,
+    remarks: Vec<Remark>,
     /// Whether any part of the answer arrived as a delta.
     pub(super) has_deltas: bool,
     /// Whether the API labels reasoning explicitly. The Chat Completions API does not, so a server-side parser guesses
@@ -189,9 +189,9 @@ impl AnswerBuilder {
 
         self.set_finish_reason(reason);
         self.is_over = true;
-        self.remarks.push(format!(
+        self.remarks.push(Remark::other(format!(
             "the server reported the finish reason `{reason}` as an error"
-        ));
+        )));
         Ok(())
     }
 
@@ -262,7 +262,7 @@ impl AnswerBuilder {
                 return Err(RequestFailure::OtherForm);
             }
             None if self.counts.is_some() || delivery == DeliveryMode::Whole => {
-                remarks.push("the server gave no `finish_reason`".to_owned());
+                remarks.push(Remark::other("the server gave no `finish_reason`"));
                 "stop".to_owned()
             }
             None => return Err(RequestFailure::NoReason),
@@ -294,9 +294,11 @@ impl AnswerBuilder {
             let is_misread = !self.is_reasoning_marked && is_normal;
             if is_misread && reasoning.as_deref().is_some_and(has_code_block) {
                 text = reasoning.take().unwrap_or_default();
-                remarks.push("the answer came as reasoning, and is taken from there".to_owned());
+                remarks.push(Remark::other(
+                    "the answer came as reasoning, and is taken from there",
+                ));
             } else if finish != FinishReason::Length {
-                remarks.push("all of the answer came as reasoning".to_owned());
+                remarks.push(Remark::other("all of the answer came as reasoning"));
             }
         }
 
@@ -321,15 +323,15 @@ impl AnswerBuilder {
 fn interpret_ending(
     ending: Option<AnswerEnding>,
     reason: &str,
-    remarks: &mut Vec<String>,
+    remarks: &mut Vec<Remark>,
 ) -> Result<FinishReason, RequestFailure> {
     let reason = sanitize_reason(reason);
     match ending {
         Some(AnswerEnding::Complete | AnswerEnding::ToolCall) => Ok(FinishReason::Stop),
         Some(AnswerEnding::Malformed) => {
-            remarks.push(format!(
+            remarks.push(Remark::other(format!(
                 "the server could not use the model's output (`{reason}`)"
-            ));
+            )));
             Ok(FinishReason::Stop)
         }
         Some(AnswerEnding::TokenLimit) => Ok(FinishReason::Length),
@@ -340,15 +342,17 @@ fn interpret_ending(
         Some(AnswerEnding::Filtered) => Ok(FinishReason::ContentFilter),
         Some(AnswerEnding::ProviderFailure) => Err(RequestFailure::broken_off(&reason)),
         None => {
-            remarks.push(RemarkForm::UNKNOWN_FINISH.about(&reason));
+            remarks.push(Remark::UnknownFinish { reason });
             Ok(FinishReason::Stop)
         }
     }
 }
 
-fn cut_off_remark(reason: &str) -> String {
+fn cut_off_remark(reason: &str) -> Remark {
     let reason = sanitize_reason(reason);
-    format!("the server cut the answer off with `{reason}`; a higher `--max-tokens` does not help")
+    Remark::other(format!(
+        "the server cut the answer off with `{reason}`; a higher `--max-tokens` does not help"
+    ))
 }
 
 /// Whether the text contains a closed fenced code block.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use reqwest::Client;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::check::{CheckAnswer, ModelQuestion};
-use roundhouse_proto::{ApiFormat, ReportedModel};
+use roundhouse_proto::{ApiFormat, Remark, ReportedModel};
 use roundhouse_runtime::endpoint::BaseUrl;
 
 use super::fault::RequestFailure;
@@ -167,7 +167,7 @@ pub async fn identify(
             Some(reported) if !reported.model.is_empty() => return Ok(*reported),
             Some(_) | None => {
                 let mut clauses = vec!["its answer names no model".to_owned()];
-                clauses.extend(reply.remarks);
+                clauses.extend(Remark::texts(&reply.remarks));
                 TrialError::from_message(clauses.join("; "))
             }
         },

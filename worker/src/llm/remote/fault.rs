@@ -1,6 +1,7 @@
 //! The ways in which one try of a call can fail. For each of them, this module decides whether a retry can succeed and
 //! whether the try may have been charged.
 
+use roundhouse_proto::ErrorCause;
 use std::time::Duration;
 
 use super::RequestOutcome;
@@ -139,6 +140,19 @@ impl RequestFailure {
     pub(super) fn may_be_paid(&self) -> bool {
         let is_free = matches!(self, Self::Refused(_)) || self.refusal().is_some_and(ServerRefusal::is_free);
         !is_free && self.outcome() != RequestOutcome::Unreachable
+    }
+
+    /// Returns who is at fault if the call fails in this way.
+    pub(super) fn cause(&self) -> ErrorCause {
+        match self {
+            Self::Refused(refusal) if refusal.is_for_content() => ErrorCause::Refusal,
+            _ => ErrorCause::Loss,
+        }
+    }
+
+    /// Whether [`Self::text`] names the flag that helps.
+    pub(super) fn has_remedy(&self) -> bool {
+        matches!(self, Self::OtherForm | Self::Silent { .. } | Self::Paused)
     }
 
     /// Describes the fault in one short line. `conceal` removes secrets from the server's message.

@@ -1,6 +1,6 @@
 //! The sampling parameters that a vendor accepts but ignores, according to its documentation.
 
-use roundhouse_proto::RemarkForm;
+use roundhouse_proto::Remark;
 use roundhouse_runtime::endpoint::DEEPSEEK_ENDPOINT;
 use serde_json::Value;
 
@@ -23,7 +23,8 @@ impl RemoteModel {
 
         let sent: Value = serde_json::from_str(&reply.parameters).unwrap_or_default();
         for name in ignored.iter().filter(|name| sent[name].is_number()) {
-            reply.remarks.push(RemarkForm::IGNORED_PARAMETER.about(name));
+            let name = (*name).to_owned();
+            reply.remarks.push(Remark::IgnoredParameter { name });
         }
     }
 }

@@ -3,8 +3,7 @@
 //! Ollama refuses no token limit. Once the context is full, it drops the older half, which has the prompt, and the answer
 //! goes on to a normal end. Only the route `/api/ps` has the size of the context, and only while the model is loaded.
 
-use roundhouse_proto::{FinishReason, RemarkForm};
-use roundhouse_text::number::thousands;
+use roundhouse_proto::{FinishReason, Remark};
 
 use super::identity::ExpectedModel;
 use super::{RemoteModel, model_list};
@@ -34,15 +33,14 @@ impl RemoteModel {
             && (is_about_to_rise || call.raised_range().is_some())
             && context.is_none_or(|context| context < range.high.into())
         {
-            let limit = thousands(range.high.into());
-            reply.remarks.push(RemarkForm::SMALL_CONTEXT.about(&limit));
+            let tokens = range.high.into();
+            reply.remarks.push(Remark::SmallContext { tokens });
         }
 
         if let Some((usage, context)) = reply.usage.zip(context)
             && usage.total() > context
         {
-            let size = thousands(context);
-            reply.remarks.push(RemarkForm::OUTGROWN_CONTEXT.about(&size));
+            reply.remarks.push(Remark::OutgrownContext { tokens: context });
         }
     }
 

@@ -12,8 +12,7 @@
 
 use std::time::Duration;
 
-use roundhouse_proto::token_limit::LIMIT_BEYOND_CREDIT;
-use roundhouse_proto::{FinishReason, RemarkForm, Sampling};
+use roundhouse_proto::{FinishReason, Remark, Sampling, TokenBound};
 use roundhouse_text::number::thousands;
 use tokio::time::{Instant, timeout};
 
@@ -31,8 +30,10 @@ const OTHER_REFUSALS_MAX: u32 = 12;
 const ACCEPTED_AFTER: Duration = Duration::from_secs(20);
 /// How long further calls start with a lowered limit. The user may have raised the quota since.
 const CEILING_LIFETIME: Duration = Duration::from_secs(60 * 60);
-/// The subject of the remark on a lowered call.
-const LOWERED_TO: &str = "account's quota or credit allows";
+/// The remark on a lowered call.
+const LOWERED: Remark = Remark::LoweredToFit {
+    bound: TokenBound::Quota,
+};
 
 /// What a worker has learnt about the quota for one model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -132,9 +133,9 @@ impl<'a> AccountRoom<'a> {
     }
 
     /// Tells the user that the account has lowered the limit to `sent`, if it has.
-    pub(super) fn remark(&self, sent: u32) -> Option<String> {
+    pub(super) fn remark(&self, sent: u32) -> Option<Remark> {
         let is_lowered = sent == self.tokens && sent < self.call.sampling.max_tokens;
-        is_lowered.then(|| RemarkForm::LOWERED_TO_FIT.about(LOWERED_TO))
+        is_lowered.then_some(LOWERED)
     }
 
     fn refusals_needed(&self, refusal: &ServerRefusal) -> u32 {
@@ -156,10 +157,7 @@ impl<'a> AccountRoom<'a> {
 
 /// Whether an answer was cut off at a limit that the account had lowered.
 pub(crate) fn is_cut_off_by_account(reply: &ModelReply) -> bool {
-    reply.finish == FinishReason::Length
-        && reply
-            .remarks
-            .contains(&RemarkForm::LOWERED_TO_FIT.about(LOWERED_TO))
+    reply.finish == FinishReason::Length && reply.remarks.contains(&LOWERED)
 }
 
 /// Names `--max-tokens` in the message about a rate limit or a lack of credit, if the limit `sent` may be its cause. The
@@ -173,7 +171,7 @@ pub(super) fn with_advice(fault: &RequestFailure, sent: u32, message: String) ->
             "the rate limit may count all {tokens} tokens that a call allows, so a lower `--max-tokens` may help: {message}"
         ),
         Some(refusal) if refusal.blames_limit_for_credit() => {
-            format!("{LIMIT_BEYOND_CREDIT} of {tokens} tokens: {message}")
+            format!("the account's credit does not cover a call's limit of {tokens} tokens: {message}")
         }
         Some(_) | None => message,
     }

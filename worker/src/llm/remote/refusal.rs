@@ -341,6 +341,11 @@ impl ServerRefusal {
         first_mention.map(|(_, parameter)| parameter)
     }
 
+    /// Whether the server rejects the request for its content, so that the same request would fail again.
+    pub(super) fn is_for_content(&self) -> bool {
+        matches!(self.status, Some(400 | 413 | 422 | 451))
+    }
+
     /// Formats the status and the server's message as one short line. `conceal` removes secrets from the message.
     pub(super) fn text(&self, conceal: &dyn Fn(&str) -> String) -> String {
         let message = tidy(&conceal(&self.message));

@@ -5,7 +5,7 @@ use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Client, RequestBuilder};
 use roundhouse_proto::token_limit::limit_in;
 use roundhouse_proto::wire::PARAMETERS_MAX_BYTES;
-use roundhouse_proto::{ApiFormat, RemarkForm};
+use roundhouse_proto::{ApiFormat, Remark};
 use serde_json::Value;
 
 use super::adaptation::{FEW_STOPS, OptionalParameter, RequestAdaptation};
@@ -259,31 +259,35 @@ impl<'a> ModelRequest<'a> {
     }
 
     /// Returns notes that tell the user how this request differs from what the call asked for.
-    pub(super) fn remarks(&self) -> Vec<String> {
+    pub(super) fn remarks(&self) -> Vec<Remark> {
         let left_out = self.adaptation.without.iter().copied();
         let left_out = left_out.filter(|parameter| self.depends_on(*parameter));
-        let mut remarks: Vec<String> = left_out.map(OptionalParameter::remark).collect();
+        let mut remarks: Vec<Remark> = left_out.map(OptionalParameter::remark).collect();
 
         if self.seed().is_some()
             && self.sends(OptionalParameter::Seed)
             && !self.depends_on(OptionalParameter::Seed)
         {
-            remarks.push(format!("`seed` is left out: the API `{}` has none", self.api()));
+            remarks.push(Remark::other(format!(
+                "`seed` is left out: the API `{}` has none",
+                self.api()
+            )));
         }
 
         if self.second_limit.is_some()
             && self.sends(OptionalParameter::SecondLimit)
             && self.depends_on(OptionalParameter::SecondLimit)
         {
-            remarks.push(RemarkForm::SECOND_LIMIT.about(""));
+            remarks.push(Remark::SecondLimit);
         }
 
         let wanted = self.call.sampling.max_tokens;
         let allowed = self.adaptation.tokens(wanted);
         if allowed < wanted {
-            remarks.push(format!(
-                "`max_tokens` is lowered from {wanted} to {allowed}: the endpoint takes no more for this model"
-            ));
+            remarks.push(Remark::LoweredForModel {
+                wanted: wanted.into(),
+                allowed: allowed.into(),
+            });
         }
         remarks
     }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
 mod checks;
+mod keys;
 mod learnt;
 mod orders;
 mod raised_limits;
@@ -12,7 +13,7 @@ mod waits;
 
 use std::sync::Arc;
 
-use roundhouse_proto::{ApiFormat, FailureClass, FinishReason, Usage};
+use roundhouse_proto::{ApiFormat, ErrorCause, FailureClass, FinishReason, Usage};
 use roundhouse_tests::model_server::{
     ModelServer, Reply as Scripted, ScriptedResponse, Tokens, UsageDialect,
 };
@@ -149,7 +150,7 @@ fn without_parameters(result: Result<ModelReply, CallError>) -> Result<ModelRepl
 
 fn refused(reason: String, unaccounted: u32) -> Result<ModelReply, CallError> {
     Err(CallError::Interrupted(SessionInterruption::KeyRefused {
-        reason,
+        refusal: KeyRefusal::new(reason),
         unaccounted,
     }))
 }
@@ -313,9 +314,7 @@ async fn broken_answers_are_retried_and_counted() {
         expected.unaccounted = 2;
         // The raw responses fail before any text has arrived.
         if !matches!(broken, ScriptedResponse::Raw { .. }) {
-            expected
-                .remarks
-                .push(roundhouse_proto::RemarkForm::REDRAWN.about(""));
+            expected.remarks.push(Remark::Redrawn);
         }
         assert_eq!(called.reply(3), &expected, "{broken:?}");
 
@@ -356,7 +355,7 @@ async fn stream_without_finish_reason_must_report_usage() {
     let called = call([ScriptedResponse::Reply(scripted.clone())]).await;
     let expected = ModelReply {
         usage: called.usage(&scripted),
-        remarks: vec!["the server gave no `finish_reason`".to_owned()],
+        remarks: vec![Remark::other("the server gave no `finish_reason`")],
         ..reply("yes")
     };
     assert_eq!(called.reply(1), &expected);
@@ -443,31 +442,19 @@ async fn permanent_refusals_are_not_retried() {
 }
 
 #[tokio::test]
-async fn key_is_redacted_when_server_rejects_it() {
-    for (code, word, status) in [
-        (401, "invalid_api_key", "401 Unauthorized"),
-        (402, "unknown_error", "402 Payment Required"),
-        (403, "forbidden", "403 Forbidden"),
-        (429, "insufficient_quota", "429 Too Many Requests"),
+async fn only_a_rejected_content_is_a_refusal() {
+    for (code, cause) in [
+        (400, ErrorCause::Refusal),
+        (451, ErrorCause::Refusal),
+        (409, ErrorCause::Loss),
     ] {
-        let called = call([ScriptedResponse::refusal(code, word, &format!("not with {KEY}"))]).await;
-        let reason = format!("{status}: not with ***");
-        assert_eq!(called.result, refused(reason, 0));
-        assert_eq!(called.server.calls_n(), 1);
-    }
-}
+        let called = call([ScriptedResponse::refusal(code, "no", "400 times no")]).await;
 
-#[tokio::test]
-async fn authentication_error_mentions_the_missing_key() {
-    let server = ModelServer::in_sequence([ScriptedResponse::refusal(401, "", "who are you?")]);
-    let endpoint = Endpoint {
-        key: None,
-        ..endpoint(&server.url())
-    };
-    let models = ModelClients::new(vec![endpoint], call_options()).unwrap();
-    let reason = "401 Unauthorized: who are you? (this worker has no key for it)".to_owned();
-    assert_eq!(models.get("test").unwrap().call(&ask()).await, refused(reason, 0));
-    assert_eq!(server.requests()[0].headers.get("authorization"), None);
+        let Err(CallError::Interrupted(SessionInterruption::Failed { failure, .. })) = called.result else {
+            panic!("{code}: {:?}", called.result);
+        };
+        assert_eq!(failure.cause, cause, "{code}");
+    }
 }
 
 #[tokio::test]
@@ -528,7 +515,9 @@ async fn blocked_prompt_yields_a_filtered_reply() {
     .await;
     let expected = ModelReply {
         finish: FinishReason::ContentFilter,
-        remarks: vec!["the prompt was filtered: 400 Bad Request: not this prompt".to_owned()],
+        remarks: vec![Remark::other(
+            "the prompt was filtered: 400 Bad Request: not this prompt",
+        )],
         ..reply("")
     };
     assert_eq!(called.reply(1), &expected);
@@ -659,42 +648,4 @@ async fn non_streamed_answer_may_be_labelled_plain_text() {
         ..call_options()
     };
     assert_eq!(call_in(call_options, [raw]).await.reply(1), &reply("yes"));
-}
-
-#[tokio::test]
-async fn disabling_an_endpoint_stops_all_calls() {
-    let retries = RetryLimits {
-        wait_first: Duration::from_secs(3_600),
-        wait_max: Duration::from_secs(3_600),
-        waited_max: Duration::from_secs(36_000),
-        call_max: Duration::from_secs(36_000),
-        ..RETRIES
-    };
-    let server = ModelServer::in_sequence([busy()]);
-    let model = model(
-        &server.url(),
-        CallOptions {
-            retries,
-            ..call_options()
-        },
-    );
-    let waiting = tokio::spawn({
-        let model = Arc::clone(&model);
-        async move { model.call(&ask()).await }
-    });
-    while server.calls_n() == 0 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    assert!(model.disable("401 Unauthorized"));
-    assert!(!model.disable("another reason"));
-    let refused = refused("401 Unauthorized".to_owned(), 0);
-    assert_eq!(waiting.await.unwrap(), refused);
-    assert_eq!(model.call(&ask()).await, refused);
-    assert_eq!(server.calls_n(), 1);
-}
-
-#[test]
-fn debug_output_omits_the_key() {
-    let model = model("http://127.0.0.1:1", call_options());
-    assert!(!format!("{model:?}").contains(KEY));
 }

@@ -166,10 +166,7 @@ mod tests {
     }
 
     fn failure() -> Failure {
-        Failure {
-            class: FailureClass::InfraRetry,
-            message: "injected failure".to_owned(),
-        }
+        Failure::new(FailureClass::InfraRetry, "injected failure")
     }
 
     #[tokio::test]

@@ -109,7 +109,7 @@ fn assert_repaired(damage: impl FnOnce(&mut TestBench), notice: Option<&str>, st
     let effects = bench.check();
     let notices = effects.commands.iter().filter_map(|command| match command {
         Command::Notify {
-            progress: ProgressEvent::Notice(text),
+            progress: ProgressEvent::Notice(roundhouse_proto::Notice::Other(text)),
             ..
         } => text.split(';').next(),
         _ => None,

@@ -55,6 +55,7 @@ fn limits(requests: u32, tokens: u32, connections: u32) -> ScopedLimits {
 
 const ANSWERED: CallEnd = CallEnd {
     failed_tries: None,
+    has_remedy: false,
     is_broken: false,
     tokens: Some(200),
     answer_tokens: None,
@@ -86,6 +87,7 @@ fn overload_triggers_backoff_and_shrinks_window() {
     limiter.begin(0, |_| true);
     let throttled = CallEnd {
         failed_tries: None,
+        has_remedy: false,
         answer_tokens: None,
         is_broken: false,
         tokens: None,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::token_limit::sent_limit;
-use roundhouse_proto::{FinishReason, Payload, RepeatRules, SessionEvent, Speaker, Usage};
+use roundhouse_proto::{FinishReason, Payload, Remark, RepeatRules, SessionEvent, Speaker, Usage};
 
 use super::Run;
 use crate::limits::pricing::{Money, cost_of};
@@ -36,7 +36,7 @@ pub(crate) struct RunCallTotals {
     pub(super) raised_models: BTreeSet<String>,
     /// The models of which an answer has exceeded its limit, even a copied one.
     pub(super) unbounded_models: BTreeSet<String>,
-    remarks: BTreeSet<String>,
+    remarks: BTreeSet<Remark>,
 }
 
 impl Run {
@@ -58,7 +58,7 @@ impl RunCallTotals {
         spec: &RunSpec,
         caller: Option<AnswerOrigin>,
         event: &SessionEvent,
-    ) -> Vec<String> {
+    ) -> Vec<Remark> {
         let SessionEvent::Said {
             speaker,
             usage,
@@ -131,7 +131,7 @@ impl RunCallTotals {
     }
 
     /// Remembers the remarks, up to [`REMARKS_MAX`], and returns those that are new.
-    fn new_remarks(&mut self, remarks: &[String]) -> Vec<String> {
+    fn new_remarks(&mut self, remarks: &[Remark]) -> Vec<Remark> {
         let mut new_remarks = Vec::new();
         for remark in remarks {
             if self.remarks.len() < REMARKS_MAX && self.remarks.insert(remark.clone()) {

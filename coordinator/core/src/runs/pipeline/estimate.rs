@@ -1,7 +1,6 @@
 //! Estimates the tokens, cost and duration of an entire run from its first sessions.
 
-use roundhouse_proto::amounts::{counted, usd};
-use roundhouse_proto::{SessionEvent, Usage};
+use roundhouse_proto::{ExpectedBill, Notice, SessionEvent, Usage};
 
 use super::{ProblemState, Run};
 use crate::limits::pricing::{Money, cost_of};
@@ -34,9 +33,9 @@ struct SessionTotals {
 }
 
 impl Run {
-    /// Returns the estimate as text, once per run, as soon as its first sessions have ended. Returns None if calls are not
+    /// Returns the estimate, once per run, as soon as its first sessions have ended. Returns None if calls are not
     /// billed.
-    pub(crate) fn estimate(&mut self) -> Option<String> {
+    pub(crate) fn estimate(&mut self) -> Option<Notice> {
         let total = self.problems.len();
         let open_count = self.generation_open;
         if self.estimate_basis.is_reported
@@ -62,27 +61,27 @@ impl Run {
             ..
         } = self.estimate_basis;
         let growth = (total - free_count) as f64 / count as f64;
-        let bill = self.describe_bill(
+        let bill = self.expected_bill(
             totals.usage.total() as f64 * growth,
             totals.cost.dollars() * growth,
         );
 
         let mean_ms = totals.busy_ms as f64 / count as f64;
         let remaining_ms = mean_ms * open_count as f64 / concurrent as f64;
-        let minutes = counted((remaining_ms / 60_000.0).ceil() as u64, "more minute");
 
-        Some(format!(
-            "estimate after {count} of {total} samples: the run takes about {bill}, and {minutes} of generation"
-        ))
+        Some(Notice::Estimate {
+            basis: count as u64,
+            total: total as u64,
+            bill,
+            minutes_left: (remaining_ms / 60_000.0).ceil() as u64,
+        })
     }
 
-    /// Rounds an estimate, and leaves out its cost unless all prices are known.
-    pub(super) fn describe_bill(&self, tokens: f64, dollars: f64) -> String {
-        let tokens = describe_tokens(tokens);
-        if self.has_all_prices() {
-            format!("{tokens} and {}", usd(dollars))
-        } else {
-            tokens
+    /// Leaves out the cost of an estimate, unless all prices are known.
+    pub(super) fn expected_bill(&self, tokens: f64, dollars: f64) -> ExpectedBill {
+        ExpectedBill {
+            tokens,
+            dollars: self.has_all_prices().then_some(dollars),
         }
     }
 
@@ -143,13 +142,5 @@ impl SessionTotals {
         self.usage = self.usage.plus(other.usage);
         self.cost = self.cost.plus(other.cost);
         self.busy_ms += other.busy_ms;
-    }
-}
-
-pub(super) fn describe_tokens(tokens: f64) -> String {
-    match tokens {
-        0.0..1e3 => format!("{tokens:.0} tokens"),
-        1e3..1e6 => format!("{:.0} thousand tokens", tokens / 1e3),
-        _ => format!("{:.1} million tokens", tokens / 1e6),
     }
 }

@@ -3,11 +3,10 @@
 //! This concerns only a token limit that the run has chosen itself. The stop acts like an exhausted budget, so the calls in
 //! progress finish.
 
-use roundhouse_proto::SessionEvent;
+use roundhouse_proto::amounts::rounded_tokens;
+use roundhouse_proto::{ExpectedBill, SessionEvent};
 
-use super::estimate::describe_tokens;
 use super::{ProblemState, Run};
-use crate::views::status::RunState;
 
 /// The highest mean of the answers' tokens that needs no budget. It is the most that an answer could cost in release 0.7,
 /// which repeated a call of 4,096 tokens with 32,768.
@@ -50,12 +49,12 @@ impl Run {
 
     pub(super) fn describe_long_answers(&self) -> String {
         let tokens = self.paid_tokens_per_answer().max(self.tokens_per_begun_answer());
-        let mean = describe_tokens(tokens as f64);
-        format!("{}, and its answers average {mean}", RunState::NO_BUDGET)
+        let mean = rounded_tokens(tokens as f64);
+        format!("it has no budget, and its answers average {mean}")
     }
 
-    /// Says what the whole run would cost. This takes time in proportion to the number of samples.
-    pub(super) fn describe_expected_bill(&self) -> String {
+    /// Estimates what the whole run would cost. This takes time in proportion to the number of samples.
+    pub(super) fn bill_of_whole_run(&self) -> ExpectedBill {
         let (ended, open): (Vec<_>, Vec<_>) =
             self.problems.iter().partition(|problem| problem.has_generated());
         let ended_answers: f64 = ended.iter().copied().map(answer_count).sum();
@@ -70,8 +69,12 @@ impl Run {
         let growth = 1.0 + remaining / f64::from(self.begun_answers().max(1));
 
         let spent = self.spent();
-        let bill = self.describe_bill(spent.tokens as f64 * growth, spent.cost.dollars() * growth);
-        let doubt = if ended.is_empty() {
+        self.expected_bill(spent.tokens as f64 * growth, spent.cost.dollars() * growth)
+    }
+
+    pub(super) fn describe_expected_bill(&self, bill: ExpectedBill) -> String {
+        let is_guess = !self.problems.iter().any(ProblemState::has_generated);
+        let doubt = if is_guess {
             ", which is a guess, since no sample has finished"
         } else {
             ""

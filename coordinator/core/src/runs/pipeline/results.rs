@@ -15,10 +15,12 @@ use crate::clock::EventTime;
 use crate::effects::RunFiles;
 use crate::job::Job;
 use crate::leases::history::LostCalls;
-use crate::limits::pricing::{Money, Spending, cost_of};
+use crate::limits::pricing::{BudgetUnit, Money, Spending, cost_of};
 use crate::record::{JobOutcome, PendingFile, RunTotals, UserPause};
 use crate::run::RunFileSet;
-use crate::views::status::{PauseCause, ProblemState, ProblemView, RunState, RunView, StallReason};
+use crate::views::status::{
+    IncompleteCause, PauseCause, ProblemState, ProblemView, RunState, RunView, StallReason,
+};
 use crate::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
 
 /// How many of a run's jobs are queued or leased.
@@ -122,7 +124,6 @@ impl Run {
             spec_blob: self.record.spec,
             owner: self.record.owner.clone(),
             state: self.state(self.record.finished.is_some(), totals.errors_n),
-            cancel_cause: self.record.cancel_cause,
             priority: self.record.priority,
             pause: self.record.pause.clone(),
             stuck,
@@ -203,21 +204,19 @@ impl Run {
     }
 
     fn state(&self, is_settled: bool, error_count: u32) -> RunState {
-        if let Some(reason) = &self.record.cancelled {
-            let reason = reason.clone();
-            RunState::Cancelled { reason }
+        if let Some((cause, reason)) = self.record.cancellation() {
+            let reason = reason.to_owned();
+            RunState::Cancelled { cause, reason }
         } else if is_settled && error_count > 0 {
-            let reason = counted(error_count, "error");
-            RunState::Incomplete { reason }
+            RunState::incomplete(counted(error_count, "error"))
         } else if is_settled && self.examples_error_count > 0 {
-            let reason = format!(
-                "{} in judging examples",
-                counted(self.examples_error_count, "error")
-            );
-            RunState::Incomplete { reason }
+            let errors = counted(self.examples_error_count, "error");
+            RunState::incomplete(format!("{errors} in judging examples"))
         } else if is_settled && self.is_shut_out() {
-            let reason = RunState::SHUT_OUT.to_owned();
-            RunState::Incomplete { reason }
+            RunState::Incomplete {
+                cause: IncompleteCause::ShutOut,
+                reason: "the method's requests were all refused".to_owned(),
+            }
         } else if is_settled {
             RunState::Complete
         } else if let Some((cause, reason)) = self.suspension() {
@@ -258,17 +257,30 @@ impl Run {
                 (PauseCause::Source, reason)
             }
             IdleReason::Crashes => (PauseCause::Crashes, self.describe_crashes()),
-            IdleReason::NoModel(reason) => (PauseCause::NoModel, reason.clone()),
+            IdleReason::NoModel(stall @ StallReason::EditedMethod { .. }) => {
+                (PauseCause::EditedMethod, stall.to_string())
+            }
+            IdleReason::NoModel(stall) => (PauseCause::NoModel, stall.to_string()),
             IdleReason::Paused => {
                 let reason = self.record.pause.as_ref().map(UserPause::to_string);
                 (PauseCause::User, reason.unwrap_or_default())
             }
+            IdleReason::Budget if self.awaits_budget() => {
+                let bill = self.bill_of_whole_run();
+                let expected_cost = bill
+                    .dollars
+                    .map(|dollars| Money::from_micros((dollars * 1e6) as u64));
+                let reason = format!(
+                    "{}; {}",
+                    self.describe_long_answers(),
+                    self.describe_expected_bill(bill)
+                );
+                (PauseCause::NoBudget { expected_cost }, reason)
+            }
             IdleReason::Budget => {
-                let (unit, mut reason) = self.budget_reached()?;
-                if self.awaits_budget() {
-                    reason = format!("{reason}; {}", self.describe_expected_bill());
-                }
-                (PauseCause::Budget(unit), reason)
+                let (unit, reason) = self.budget_reached()?;
+                let spent = (unit == BudgetUnit::Dollars).then(|| self.spent_of_budget().cost);
+                (PauseCause::Budget { unit, spent }, reason)
             }
         })
     }

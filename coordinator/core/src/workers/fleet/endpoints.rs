@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roundhouse_proto::link::{EndpointOffer, endpoint_of};
-use roundhouse_proto::{Role, WorkerId};
+use roundhouse_proto::{KeyRefusal, Role, WorkerId};
 
 use super::Fleet;
 use crate::event::LinkId;
@@ -12,7 +12,7 @@ use crate::views::status::StallReason;
 
 impl Fleet {
     /// Marks an endpoint as unusable for the worker on this link.
-    pub(crate) fn mark_endpoint_unusable(&mut self, link: LinkId, endpoint: &str, reason: String) {
+    pub(crate) fn mark_endpoint_unusable(&mut self, link: LinkId, endpoint: &str, refusal: KeyRefusal) {
         let refusal_number = self.refusal_count + 1;
         let Some(worker) = self.worker_on_mut(link) else {
             return;
@@ -22,7 +22,7 @@ impl Fleet {
             return;
         };
 
-        offer.unusable = Some(reason);
+        offer.unusable = Some(refusal);
         worker.unusable.insert(endpoint.to_owned(), refusal_number);
         self.refusal_count = refusal_number;
         self.update_capacity();
@@ -78,7 +78,7 @@ impl Fleet {
 
         Some(StallReason::NoKey {
             endpoint: endpoint_of(&offer.name).to_owned(),
-            reason: offer.unusable.clone()?,
+            refusal: offer.unusable.clone()?,
         })
     }
 }

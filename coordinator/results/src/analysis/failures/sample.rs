@@ -8,7 +8,7 @@ use roundhouse_proto::{
 };
 
 use super::messages;
-use crate::model::failures::{FailureCause, FailureRemedy, NO_PROGRAM, names_missing_library};
+use crate::model::failures::{FailureCause, FailureRemedy, names_missing_library};
 
 /// Parts of the messages which show that a program's names or text could not be resolved.
 const UNRESOLVED: [&str; 9] = [
@@ -95,7 +95,7 @@ impl SampleFailure {
             ProblemOutcome::NoProgram(StopReason::Truncated) => return Some(cut_off),
             ProblemOutcome::NoProgram(reason) => {
                 let remedy = FailureRemedy::for_missing_program(run, reason);
-                let message = format!("{NO_PROGRAM} ({reason})");
+                let message = format!("no program ({reason})");
                 return Some(failure(FailureCause::NoProgram, &message, remedy));
             }
             ProblemOutcome::Judged { .. } if problem.outcome.is_pass() || spec.lacks_interactor => {

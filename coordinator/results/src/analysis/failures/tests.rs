@@ -109,6 +109,7 @@ fn ordinary_exceptions_count_only_with_one_message() {
     ];
     let fixture = run_of(Language::Python3, &alike);
     let expected = FailureWarning {
+        cause: Some(FailureCause::Crash),
         early: 40,
         total: 70,
         message: "TypeError: f() lacks 'x'".to_owned(),

@@ -224,7 +224,8 @@ fn crashing(crashed: &str, finished: &str) -> Fixture {
     }
 
     for worker in crashed.split(',') {
-        let failure = Failure::new(FailureClass::Job, "the method `mine` ended with status 1");
+        let failure =
+            Failure::new(FailureClass::Job, "the method `mine` ended with status 1").into_crash(None);
         let sample = add_finished(&mut fixture, worker);
         sample.generation = None;
         sample.outcome = ProblemOutcome::Error(failure);

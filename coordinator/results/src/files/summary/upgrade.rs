@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-use roundhouse_proto::{Tier, Verdict};
+use roundhouse_proto::{Tier, Verdict, old_sentences};
 use roundhouse_text::number::percent;
 
 use super::SummaryFile;
@@ -15,6 +15,7 @@ use crate::files::evaluation::{EVALUATION_FILE, EvaluationView};
 use crate::files::run_dir::ProblemReader;
 use crate::model::answer_days::AnswerDays;
 use crate::model::copies::{RunCopies, SampleCopy};
+use crate::model::failures::FailureCause;
 use crate::model::judged_samples::JudgedSamples;
 use crate::model::provenance::ProgramOrigin;
 use crate::model::retry::SampleCost;
@@ -45,9 +46,10 @@ impl SummaryDocument {
             self.started.clone_from(&self.timestamp);
         }
         if self.state.is_empty() {
-            let first_word = self.status.split(' ').next().unwrap_or_default();
-            first_word.clone_into(&mut self.state);
+            self.state = old_sentences::state_name(&self.status).to_owned();
         }
+
+        self.read_old_sentences();
 
         // Releases up to 0.7 counted failed imports only among the exceptions.
         for exception in &self.failures.exceptions {
@@ -70,6 +72,27 @@ impl SummaryDocument {
         }
         if self.answer_days.is_none() {
             self.answer_days = infer_answer_days(self);
+        }
+    }
+
+    /// Adds the facts that releases up to 0.9 wrote only as sentences.
+    fn read_old_sentences(&mut self) {
+        self.budget_used_up |= old_sentences::is_budget_used_up(&self.status);
+
+        if let Some(provenance) = &mut self.provenance
+            && provenance.typed_remarks.is_empty()
+        {
+            let sentences = provenance.remarks.iter();
+            provenance.typed_remarks = sentences
+                .map(|sentence| old_sentences::remark(sentence))
+                .collect();
+        }
+
+        if let Some(warning) = &mut self.failures.warning
+            && warning.cause.is_none()
+            && old_sentences::is_missing_program(&warning.message)
+        {
+            warning.cause = Some(FailureCause::NoProgram);
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::RemarkForm;
+use roundhouse_proto::Remark;
 use roundhouse_proto::token_limit::limit_in;
 
 use crate::model::provenance::Provenance;
@@ -31,7 +31,7 @@ pub(super) struct TokenLimits {
 impl TokenLimits {
     pub(super) fn from_run(run: &Provenance) -> Self {
         // The settings `repeat-rules` and `reasoning-limit` stand for the higher limits that a run chooses itself.
-        let has_raised_limit = RemarkForm::RAISED_LIMIT.is_among(&run.remarks);
+        let has_raised_limit = run.typed_remarks.iter().any(Remark::is_raised_limit);
         let ceiling = if run.external_method.is_none() || has_raised_limit {
             run.sampling.max_tokens.into()
         } else {

@@ -170,10 +170,10 @@ fn mixed_run_matches_golden_files() {
 fn report_language_comes_from_summary() {
     let mut fixture = Fixture::mixed();
     Arc::make_mut(&mut fixture.run.spec).lang = ReportLanguage::En;
-    fixture.run.problems[3].outcome = ProblemOutcome::Error(Failure {
-        class: FailureClass::Model,
-        message: "model unreachable: Pass@1\nTotal time".to_owned(),
-    });
+    fixture.run.problems[3].outcome = ProblemOutcome::Error(Failure::new(
+        FailureClass::Model,
+        "model unreachable: Pass@1\nTotal time",
+    ));
     let summary = summary_json(&fixture);
     let report = readable(&summary);
     assert_golden("REPORT_en.txt", &report);
@@ -204,12 +204,7 @@ fn status_includes_state_and_reason() {
     for (status, wanted) in [
         (RunState::Active, "running"),
         (RunState::Complete, "complete"),
-        (
-            RunState::Incomplete {
-                reason: reason("2 errors"),
-            },
-            "incomplete (2 errors)",
-        ),
+        (RunState::incomplete(reason("2 errors")), "incomplete (2 errors)"),
         (
             RunState::Paused {
                 cause: PauseCause::NoModel,
@@ -226,13 +221,17 @@ fn status_includes_state_and_reason() {
         ),
         (
             RunState::Paused {
-                cause: PauseCause::Budget(BudgetUnit::Tokens),
+                cause: PauseCause::Budget {
+                    unit: BudgetUnit::Tokens,
+                    spent: None,
+                },
                 reason: reason("budget: 2 of 1 tokens used"),
             },
             "incomplete (budget: 2 of 1 tokens used)",
         ),
         (
             RunState::Cancelled {
+                cause: roundhouse_proto::CancelCause::Other,
                 reason: reason("as asked"),
             },
             "cancelled (as asked)",
@@ -456,7 +455,10 @@ fn remark(event: &mut SessionEvent, texts: &[&str]) {
     let SessionEvent::Said { remarks, .. } = event else {
         panic!("only `Said` events have remarks")
     };
-    *remarks = texts.iter().map(|text| (*text).to_owned()).collect();
+    *remarks = texts
+        .iter()
+        .map(|text| roundhouse_proto::old_sentences::remark(text))
+        .collect();
 }
 
 #[test]
@@ -593,7 +595,7 @@ fn transcript_records_model_overrides_and_failed_retries() {
         "\n",
         r#"{"speaker":"coder","round":0,"ask":0,"model":"large","prompt":"prompt","reply":"reply","#,
         r#""reasoning":null,"finish":"stop","usage":null,"duration_ms":1500,"remarks":["tried again"],"#,
-        r#""unaccounted":2}"#,
+        r#""typed_remarks":[{"kind":"other","text":"tried again"}],"unaccounted":2}"#,
         "\n",
     );
     assert_eq!(transcript, wanted);

@@ -2,7 +2,7 @@
 
 use roundhouse_core::comparison::{RunChange, StopReason};
 use roundhouse_core::limits::pricing::RunBudget;
-use roundhouse_core::record::{CancelCause, UserPause};
+use roundhouse_core::record::UserPause;
 use roundhouse_core::run::{CallLimits, PRIORITY_MAX};
 use roundhouse_core::{Event, OwnerKind, RunAction};
 use roundhouse_proto::RunId;
@@ -25,7 +25,9 @@ pub(super) async fn cancel(
     let run = parse_run_id(fields, &request.get_ref().run)?;
     control.authorize(&request, run, RunAction::Control)?;
 
-    let cause = request.get_ref().is_for_edit.map(CancelCause::from_wire);
+    let cause = fields
+        .choice::<v1::CancelCause, _>("cause", request.get_ref().cause)
+        .map_err(invalid)?;
     let reason = request.into_inner().reason;
     fields
         .bounded("reason", reason.len(), REASON_MAX_BYTES, "bytes")

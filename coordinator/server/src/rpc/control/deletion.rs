@@ -10,11 +10,10 @@ use std::sync::Arc;
 
 use prost::Message as _;
 use roundhouse_core::Event;
-use roundhouse_core::record::CancelCause;
 use roundhouse_core::views::status::RunView;
-use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
+use roundhouse_proto::{CancelCause, RunId};
 use roundhouse_text::run_id::brief;
 use tonic::Status;
 
@@ -65,7 +64,7 @@ pub(super) async fn delete(
             Event::CancelRequested {
                 run,
                 reason,
-                cause: Some(CancelCause::Other),
+                cause: CancelCause::Other,
             },
         )
         .await?;

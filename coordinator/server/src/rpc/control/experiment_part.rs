@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use roundhouse_core::comparison::{Comparison, Omission, OmissionRemedy};
 use roundhouse_core::run::RunSpec;
-use roundhouse_core::views::status::{PauseCause, RunState, RunView};
+use roundhouse_core::views::status::{RunState, RunView};
 use roundhouse_core::{Coordinator, EventTime, OwnerKind};
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
@@ -167,17 +167,13 @@ fn unfinished_run(view: &RunView, comparison: &Comparison) -> Option<String> {
     let hint = match view.state {
         _ if view.spec.is_held && !view.state.is_over() && view.pause.is_none() => return None,
         RunState::Active | RunState::Complete | RunState::Incomplete { .. } => return None,
-        RunState::Paused {
-            cause: PauseCause::Budget(unit),
-            ..
-        } if is_shared => format!(
+        _ if is_shared && let Some(unit) = view.state.needed_budget() => format!(
             "a shared credential cannot raise it, so ask an admin for `coordinator resume {run} {} MORE`",
             unit.flag()
         ),
-        RunState::Paused {
-            cause: PauseCause::Budget(unit),
-            ..
-        } => format!("repeat the command with a higher `{}`", unit.flag()),
+        _ if let Some(unit) = view.state.needed_budget() => {
+            format!("repeat the command with a higher `{}`", unit.flag())
+        }
         RunState::Paused { .. } | RunState::Cancelled { .. } => {
             format!("`coordinator status {run}` says how to continue it")
         }

@@ -1,14 +1,14 @@
 //! Converts run and worker status to wire form, and builds hints for blocked runs.
 
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
-use roundhouse_core::record::CancelCause;
-use roundhouse_core::views::status::{PauseCause, RunState, RunView, StallReason, WorkerView};
+use roundhouse_core::views::status::{
+    IncompleteCause, PauseCause, RunState, RunView, StallReason, WorkerView,
+};
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::names::alternatives;
-use roundhouse_proto::token_limit::LIMIT_BEYOND_CREDIT;
 use roundhouse_proto::wire::{REASON_MAX_BYTES, v1};
-use roundhouse_proto::{ApiFormat, Language, Role};
+use roundhouse_proto::{ApiFormat, KeyRefusalCause, Language, Role};
 use roundhouse_results::model::moment;
 use roundhouse_runtime::access::CredentialRole;
 use roundhouse_runtime::endpoint::{VENDORS, gateway_clause, key_variable};
@@ -34,6 +34,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         RunState::Incomplete { .. } => v1::RunState::Incomplete,
         RunState::Cancelled { .. } => v1::RunState::Cancelled,
     };
+    let cancel_cause = view.state.cancel_cause().map(v1::CancelCause::from);
     let pause = view.pause.as_ref().map(|pause| v1::Pause {
         by: pause.by.clone(),
         reason: cut(pause.reason.clone()),
@@ -46,7 +47,15 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         state: state.into(),
         reason: cut(view.state.reason().to_owned()),
         pause_cause: pause_cause(&view.state).into(),
-        is_cancelled_for_edit: view.cancel_cause.map(CancelCause::to_wire),
+        cancel_cause: cancel_cause.unwrap_or_default().into(),
+        is_shut_out: matches!(
+            view.state,
+            RunState::Incomplete {
+                cause: IncompleteCause::ShutOut,
+                ..
+            }
+        ),
+        stopping_cost_micros: view.state.stopping_cost().map(Money::micros),
         problems_n: view.problem_count as u64,
         passed_n: view.passed_count.into(),
         failed_n: view.failed_count.into(),
@@ -78,6 +87,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         started_unix_s: view.spec.started.unix_us.div_euclid(1_000_000),
         unwritten: String::new(),
         failure_warning: String::new(),
+        failure_topic: String::new(),
         time_limit_warning: view.longest_cut_ms.map(time_limit_warning).unwrap_or_default(),
         caveats: Vec::new(),
         subdirectory: None,
@@ -96,8 +106,16 @@ fn pause_cause(state: &RunState) -> v1::PauseCause {
         PauseCause::Crashes => v1::PauseCause::Crashes,
         PauseCause::Source => v1::PauseCause::Source,
         PauseCause::NoModel => v1::PauseCause::NoModel,
-        PauseCause::Budget(BudgetUnit::Dollars) => v1::PauseCause::BudgetDollars,
-        PauseCause::Budget(BudgetUnit::Tokens) => v1::PauseCause::BudgetTokens,
+        PauseCause::EditedMethod => v1::PauseCause::EditedMethod,
+        PauseCause::NoBudget { .. } => v1::PauseCause::NoBudget,
+        PauseCause::Budget {
+            unit: BudgetUnit::Dollars,
+            ..
+        } => v1::PauseCause::BudgetDollars,
+        PauseCause::Budget {
+            unit: BudgetUnit::Tokens,
+            ..
+        } => v1::PauseCause::BudgetTokens,
     }
 }
 
@@ -217,7 +235,7 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
              other settings, cancel the run and submit a new one"
                 .to_owned()
         }
-        StallReason::NoKey { reason, .. } if reason.contains(LIMIT_BEYOND_CREDIT) => {
+        StallReason::NoKey { refusal, .. } if refusal.cause == KeyRefusalCause::LimitBeyondCredit => {
             "add credit, or cancel this run and submit it with a lower `--max-tokens`; then restart the generation \
              workers"
                 .to_owned()
@@ -281,7 +299,7 @@ mod tests {
         );
         let refused = StallReason::NoKey {
             endpoint: "main".to_owned(),
-            reason: "401: \u{1b}[2Jno\nhint: `rm -r /`".to_owned(),
+            refusal: roundhouse_proto::KeyRefusal::new("401: \u{1b}[2Jno\nhint: `rm -r /`"),
         };
         assert_eq!(
             warning(&refused, &url),

@@ -275,7 +275,7 @@ async fn retry_continues_cancelled_run() {
         let request = v1::CancelRequest {
             run: run.into(),
             reason: reason.clone(),
-            is_for_edit: None,
+            cause: v1::CancelCause::Other.into(),
         };
         let status = bench.control.cancel(request).await.unwrap().into_inner();
         assert_eq!(status.state(), v1::RunState::Cancelled);
@@ -408,7 +408,7 @@ async fn fetch_waits_for_reports_of_cancelled_run() {
     let cancel = v1::CancelRequest {
         run: run.clone(),
         reason,
-        is_for_edit: None,
+        cause: v1::CancelCause::Other.into(),
     };
     bench.control.cancel(cancel).await.unwrap();
     let under = "summary.json".to_owned();
@@ -491,7 +491,7 @@ async fn unknown_run_returns_not_found() {
             .cancel(v1::CancelRequest {
                 run,
                 reason: String::new(),
-                is_for_edit: None,
+                cause: v1::CancelCause::Other.into(),
             })
             .await
             .err(),

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use futures_util::Stream;
 use roundhouse_core::ProgressEvent;
-use roundhouse_core::limits::reservations::HOLD_NOTICE;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::{ProblemView, RunView};
 use roundhouse_core::views::summary::RunSummary;
@@ -17,13 +16,12 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
 use roundhouse_proto::wire::v1::problem_update::Step;
 use roundhouse_proto::wire::v1::run_update::What;
-use roundhouse_proto::{Failure, RunId};
+use roundhouse_proto::{Failure, Notice, RunId};
 use roundhouse_text::number::percent;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::status::cut;
 use super::{ControlService, in_time, stopping, unknown};
 
 /// The number of updates buffered for one client, in addition to its progress queue.
@@ -97,7 +95,7 @@ impl UpdateStreamer {
         }
         // The first calls often begin before the client watches.
         if view.budget_hold_reported {
-            self.send_notice(HOLD_NOTICE.to_owned()).await?;
+            self.send_notice(Notice::BudgetHoldsCalls).await?;
         }
         for (index, problem) in (1..).zip(problems) {
             self.send_problem(index, problem).await?;
@@ -173,14 +171,14 @@ impl UpdateStreamer {
             ProgressEvent::Notice(notice) => self.send_notice(notice.clone()).await,
             ProgressEvent::Warning(warning) => {
                 let update = v1::RunUpdate {
-                    what: Some(What::Notice(cut(warning.clone()))),
+                    what: Some(What::Notice(warning.clone().into())),
                     is_warning: true,
                 };
                 self.send_update(update).await
             }
             ProgressEvent::Drained => {
                 let notice = "all running jobs have finished; the run is waiting to be resumed";
-                self.send_notice(notice.to_owned()).await
+                self.send_notice(notice).await
             }
             ProgressEvent::Started { .. } | ProgressEvent::Stuck(_) => {
                 self.send_current_status().await.map(drop)
@@ -215,8 +213,9 @@ impl UpdateStreamer {
         Ok(view)
     }
 
-    async fn send_notice(&self, notice: String) -> Result<(), StreamEnd> {
-        self.send(What::Notice(cut(notice))).await
+    async fn send_notice(&self, notice: impl Into<Notice>) -> Result<(), StreamEnd> {
+        let notice: Notice = notice.into();
+        self.send(What::Notice(notice.into())).await
     }
 
     async fn send_step(&self, index: u32, step: Step) -> Result<(), StreamEnd> {

@@ -5,12 +5,13 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 use roundhouse_core::record::{
-    CancelCause, EvaluationSubject, LAST_FAILURE_CHARS_MAX, ROOMS_MAX, RunRecord, RunTotals, UserPause,
+    EvaluationSubject, LAST_FAILURE_CHARS_MAX, ROOMS_MAX, RunRecord, RunTotals, StoredCancelCause, UserPause,
     WORKER_NAME_BYTES_MAX, WindowDecrease,
 };
 use roundhouse_proto::wire::{NAME_MAX_BYTES, NOTES_MAX, PARAMETERS_MAX_BYTES, REASON_MAX_BYTES};
 use roundhouse_proto::{
-    Audit, CaseResult, Clip, Isolation, MethodCrash, MethodEnding, ReportedModel, Verdict,
+    Audit, CancelCause, CaseResult, Clip, Isolation, MethodCrash, MethodEnding, Remark, ReportedModel,
+    Verdict,
 };
 use roundhouse_tests::fuzz::fuzz;
 
@@ -36,6 +37,14 @@ fn texts() -> impl Strategy<Value = Vec<String>> {
     (select(&[0, 1, 40, NOTES_MAX]), text()).prop_map(|(n, text)| vec![text; n])
 }
 
+fn remarks() -> impl Strategy<Value = Vec<Remark>> {
+    let remark_about = |(index, text): (usize, String)| match index % 2 {
+        0 => Remark::other(text),
+        _ => Remark::UnknownFinish { reason: text },
+    };
+    texts().prop_map(move |texts| texts.into_iter().enumerate().map(remark_about).collect())
+}
+
 fn payload() -> impl Strategy<Value = Payload> {
     // Use only a few distinct lengths, so that few blobs are written to disk.
     let lengths = select(&[0, 300, 1_000, 1_024, 1_400, 40_000]);
@@ -53,7 +62,7 @@ fn event() -> impl Strategy<Value = SessionEvent> {
         select(&["x", "\"", "\u{1}"]),
         option::of(select(&[1, 75, 160, NAME_MAX_BYTES])),
     );
-    let answer = (parameters, option::of(payload()), payloads(), texts());
+    let answer = (parameters, option::of(payload()), payloads(), remarks());
     let answer = answer.prop_map(
         move |((n, character, name_n), system, [prompt, reply, reasoning], remarks)| SessionEvent::Said {
             reused: false,
@@ -113,7 +122,7 @@ fn event() -> impl Strategy<Value = SessionEvent> {
                 passed: Some(false),
             },
         );
-    let finished = (payload(), texts(), texts()).prop_map(|(program, patched, notes)| {
+    let finished = (payload(), texts(), remarks()).prop_map(|(program, patched, notes)| {
         SessionEvent::Finished(GenerationOutcome {
             program: Some(program),
             stop_reason: StopReason::ContextLimit,
@@ -260,10 +269,7 @@ fn any_worker_message_can_be_stored() {
                         cases,
                         cases_n,
                     });
-                    let failure = Failure {
-                        class: FailureClass::InfraFatal,
-                        message,
-                    };
+                    let failure = Failure::new(FailureClass::InfraFatal, message);
                     let result = JobResult::Failed {
                         failure,
                         unaccounted: 0,
@@ -366,7 +372,7 @@ fn run_record(name: &str, cancelled: Option<String>, pause: Option<UserPause>) -
         cores: u32::MAX,
         finished: None,
         cancelled,
-        cancel_cause: Some(CancelCause::Other),
+        cancel_cause: Some(StoredCancelCause::Known(CancelCause::Replaced)),
         endpoint: Some(name.to_owned()),
         interpreter: Some(name.to_owned()),
         priority: i8::MIN,
@@ -449,4 +455,18 @@ async fn unusable_report_is_infrastructure_error() {
             _ => panic!("{internal_error:?}, expected {expected:?}"),
         }
     }
+}
+
+#[test]
+fn long_list_of_remarks_loses_only_free_text() {
+    let wordy = Remark::other("x".repeat(500));
+    let mut remarks = vec![wordy.clone(); 10];
+    remarks.push(Remark::ExceededLimit);
+
+    cut_remarks(&mut remarks, 1_920);
+
+    assert_eq!(
+        remarks,
+        [wordy.clone(), wordy.clone(), wordy, Remark::ExceededLimit]
+    );
 }

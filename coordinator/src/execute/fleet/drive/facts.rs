@@ -1,7 +1,6 @@
 //! Reads the driver's facts from a coordinator.
 
 use roundhouse_core::limits::pricing::{BudgetUnit, RunBudget, Spending};
-use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_proto::RunId;
 
 use crate::client::CoordinatorConnection;
@@ -15,13 +14,7 @@ pub(crate) async fn status(client: &CoordinatorConnection, id: RunId) -> anyhow:
     let is_stopped_by_user = seen.is_stopped_by_user();
 
     let finished = seen.answer_count();
-    let lacks_model = matches!(
-        seen.state,
-        RunState::Paused {
-            cause: PauseCause::NoModel,
-            ..
-        }
-    );
+    let lacks_model = seen.state.resumes_by_itself();
     let has_stopped_untried = finished == 0 && (is_stopped_by_user || lacks_model || seen.is_held());
 
     let method = if has_stopped_untried || seen.state.has_broken_method(finished) {
@@ -101,7 +94,7 @@ pub(crate) async fn stopping_budget(
     let mut budget = RunBudget::default();
     for run in client.own_runs_in(subdirectory).await?.runs {
         let first_stage = run.first_stage();
-        if let Some(unit) = run.pausing_budget()
+        if let Some(unit) = run.state.needed_budget()
             && !run.state.lacks_budget()
             && planned.contains(&first_stage)
         {

@@ -139,7 +139,7 @@ impl OvertakenRuns {
     }
 
     fn leaves_stopped(&self, run: &SeenRun) -> bool {
-        self.contains(run) || (self.withholds_budget_from(run) && run.pausing_budget().is_some())
+        self.contains(run) || (self.withholds_budget_from(run) && run.state.needed_budget().is_some())
     }
 
     /// Names those of the `runs` that resuming their experiment does not continue, even with a higher budget.

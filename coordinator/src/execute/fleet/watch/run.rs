@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use bytes::Bytes;
+use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::RunState;
 use roundhouse_results::analysis::saved_figures::RunFigures;
@@ -18,7 +19,7 @@ use crate::client::run_status::state;
 use crate::client::seen::SeenRun;
 use crate::console::crashes::CrashedRun;
 use crate::console::exit_code::{self, INTERRUPTED};
-use crate::console::messages::{hint, name_of_copy, note, notice};
+use crate::console::messages::{self, hint, kept, name_of_copy, note, notice};
 use crate::console::run_printer::RunPrinter;
 use crate::console::signals::ShutdownSignals;
 use crate::console::{ProgressCounts, ProgressDisplay, RunConsole, verbosity};
@@ -139,12 +140,13 @@ async fn explain_end(
     pass_at_1: f64,
 ) -> ExitCode {
     // Only an experiment's own command raises the budget of all of its runs, and the experiment's end says so.
-    if let Some(unit) = run.pausing_budget()
+    if let Some(unit) = run.state.needed_budget()
         && request.is_experiment
         && run.pause.is_none()
     {
         if !reports_budget(&request.runs[0].options.calls, unit) {
-            notice!("the run is {}", state(run));
+            let dollars = run.state.stopping_cost().map(Money::dollars);
+            messages::print(kept(format!("note: the run is {}", state(run))).with_dollars(dollars));
         }
         return exit_code::INCOMPLETE.into();
     }

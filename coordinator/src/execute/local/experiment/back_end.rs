@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
-use roundhouse_core::runs::error_cause::RetryScope;
 use roundhouse_core::runs::load::RunLoad;
+use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_storage::single_run;

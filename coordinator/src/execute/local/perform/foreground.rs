@@ -29,6 +29,7 @@ use roundhouse_results::files::run_dir::RunDir;
 use roundhouse_results::model::provenance::REFERENCE_MODEL;
 use roundhouse_runtime::log::{Message, MessageKind};
 use roundhouse_server::driver::DriverHandle;
+use roundhouse_server::failure_watch::EarlyFailures;
 use roundhouse_server::{CoordinatorServer, PersistentState, ServerPace};
 use roundhouse_storage::blobs::BlobStore;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
@@ -551,19 +552,9 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
             }
             ProgressEvent::Stuck(reasons) => reasons.into_iter().for_each(|reason| self.blocked(reason)),
             ProgressEvent::Warning(warning) => {
-                let text = printer
-                    .texts()
-                    .notes
-                    .notice(&one_line(&warning, REASON_MAX_BYTES));
-                printer.print_line(Message::warning(text));
+                printer.print_line(printer.warning(&warning, REASON_MAX_BYTES));
             }
-            ProgressEvent::Notice(notice) => {
-                let text = printer
-                    .texts()
-                    .notes
-                    .notice(&one_line(&notice, MESSAGE_CHARS_MAX));
-                printer.print_line(kept(format!("note: {text}")));
-            }
+            ProgressEvent::Notice(notice) => printer.print_line(printer.note(&notice, MESSAGE_CHARS_MAX)),
             ProgressEvent::Started { .. } => {}
             ProgressEvent::Paused(summary) => return Some(RunEnd::Paused(summary)),
             ProgressEvent::Drained => return Some(RunEnd::Interrupted),
@@ -579,8 +570,8 @@ impl<W: Write> ServerObserver for ForegroundRun<'_, W> {
         std::mem::replace(&mut self.has_signal, true).then_some(RunEnd::Interrupted)
     }
 
-    fn on_failure_warning(&mut self, _: RunId, warning: &str) {
-        if let Some(warning) = self.printer.unless_warned(warning) {
+    fn on_failure_warning(&mut self, _: RunId, warning: &EarlyFailures) {
+        if let Some(warning) = self.printer.unless_warned(&warning.text, &warning.topic) {
             self.printer.print_line(warning);
         }
     }

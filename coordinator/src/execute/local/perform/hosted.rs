@@ -18,7 +18,7 @@ use roundhouse_dataset::BlobSpool;
 use roundhouse_judge::LoadedEvaluation;
 use roundhouse_proto::{
     Digest, EvaluationReport, FinishReason, GenerationOutcome, Payload, ProblemParts, ProblemSpec, PromptSet,
-    RepeatRules, SessionEvent, TestSet,
+    Remark, RepeatRules, SessionEvent, TestSet,
 };
 use roundhouse_results::analysis::failures::SampleFailure;
 use roundhouse_results::sentences::EN;
@@ -105,7 +105,7 @@ impl HostedRun {
         }
         for event in events {
             if let SessionEvent::Said { remarks, .. } = event {
-                warnings.extend_from_slice(remarks);
+                warnings.extend(Remark::texts(remarks));
             }
         }
         warnings

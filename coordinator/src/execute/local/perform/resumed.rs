@@ -10,7 +10,7 @@ use roundhouse_core::Event;
 use roundhouse_core::record::{JobOutcome, JobRecord, RunRecord};
 use roundhouse_core::run::observed::ObservedFacts;
 use roundhouse_core::run::{ModelAt, RunSpec};
-use roundhouse_core::runs::error_cause::RetryScope;
+use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_judge::language::Toolchain;
 use roundhouse_proto::shell::shell_path;
 use roundhouse_proto::{ApiFormat, JobKind};

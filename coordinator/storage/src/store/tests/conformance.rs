@@ -34,10 +34,7 @@ pub(in crate::store) fn job(problem: u32) -> StoreWrite {
 /// The state of a job that failed with a message of `n` bytes.
 pub(in crate::store) fn error_of_bytes(n: usize) -> StoredState {
     let message = "x".repeat(n);
-    StoredState::Settled(JobOutcome::Error(Failure {
-        class: FailureClass::Job,
-        message,
-    }))
+    StoredState::Settled(JobOutcome::Error(Failure::new(FailureClass::Job, message)))
 }
 
 fn job_record(problem: u32, kind: JobKind, state: StoredState) -> JobRecord {
@@ -356,7 +353,7 @@ fn each_write_is_journaled_under_its_run() {
     assert_eq!(
         lines(&dir.path().join("events.jsonl")),
         [
-            line(1, 2, StoreWrite::Schema(6)),
+            line(1, 2, StoreWrite::Schema(7)),
             line(1, 2, StoreWrite::Epoch(1))
         ]
     );
@@ -453,11 +450,11 @@ fn open_removes_unfinished_snapshot() {
 fn newer_store_version_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let db = sled::open(dir.path().join("db")).unwrap();
-    db.insert("Mschema", &7_u32.to_be_bytes()).unwrap();
+    db.insert("Mschema", &8_u32.to_be_bytes()).unwrap();
     drop(db);
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
     assert!(
-        error.contains("has version 7, but this release supports versions up to 6; use a newer release"),
+        error.contains("has version 8, but this release supports versions up to 7; use a newer release"),
         "{error}"
     );
 }
@@ -471,7 +468,7 @@ fn first_commit_gives_an_older_store_and_its_journal_this_version() {
     };
     let versions_in_journal = || {
         let journal = fs::read_to_string(dir.path().join("events.jsonl")).unwrap();
-        journal.matches(r#""schema":6"#).count()
+        journal.matches(r#""schema":7"#).count()
     };
     let mut store = SledStore::open(dir.path()).unwrap();
     store.commit(&[StoreWrite::Schema(2)]).unwrap();
@@ -484,13 +481,13 @@ fn first_commit_gives_an_older_store_and_its_journal_this_version() {
 
     store.commit(&[StoreWrite::Epoch(1)]).unwrap();
     store.commit(&[StoreWrite::Epoch(2)]).unwrap();
-    assert_eq!(version(&store), [0, 0, 0, 6]);
+    assert_eq!(version(&store), [0, 0, 0, 7]);
     assert_eq!(versions_in_journal(), 2);
     drop(store);
 
     fs::remove_dir_all(dir.path().join("db")).unwrap();
     crate::store::repair::repair(dir.path()).unwrap();
-    assert_eq!(version(&SledStore::open(dir.path()).unwrap()), [0, 0, 0, 6]);
+    assert_eq!(version(&SledStore::open(dir.path()).unwrap()), [0, 0, 0, 7]);
 }
 
 #[test]

@@ -365,7 +365,7 @@ fn newer_store_is_refused() {
     let mut store = take_over(&server);
     store.commit(&[StoreWrite::Epoch(1)]).unwrap();
     store.load().unwrap();
-    store.commit(&[StoreWrite::Schema(7)]).unwrap();
+    store.commit(&[StoreWrite::Schema(8)]).unwrap();
     for error in [store.load().unwrap_err(), store.store.prepare().unwrap_err()] {
         assert!(
             !error.is_transient() && error.to_string().contains("a newer release"),
@@ -390,7 +390,7 @@ fn first_commit_sets_the_version_and_a_copy_keeps_an_older_one() {
     let mut store = take_over(&server);
 
     store.commit(&[StoreWrite::Epoch(1)]).unwrap();
-    assert_eq!(version_of_copy(&store), [0, 0, 0, 6]);
+    assert_eq!(version_of_copy(&store), [0, 0, 0, 7]);
 
     store.commit(&[StoreWrite::Schema(5)]).unwrap();
     assert_eq!(version_of_copy(&store), [0, 0, 0, 5]);

@@ -81,7 +81,7 @@ fn function_is_completed_and_tested_by_assertions() {
         "the benchmark adds it too"
     );
     assert_eq!(
-        held.outcome().notes,
+        Remark::texts(&held.outcome().notes),
         ["tester, round 1: cases dropped: 1 (1 repeated)"]
     );
     let code = |case: &Case| (text(&Payload::Inline(case.input.clone())), case.expected.len());
@@ -131,7 +131,7 @@ fn public_tester_mode_stops_if_examples_are_missing() {
     let held = held(&script);
     assert_eq!(held.outcome().stop_reason, StopReason::NoCases);
     assert_eq!(
-        held.outcome().notes,
+        Remark::texts(&held.outcome().notes),
         ["tester, round 0: the problem has no public examples"]
     );
 }

@@ -67,7 +67,7 @@ async fn oldest_rounds_are_omitted_from_oversized_prompts() {
                 remarks,
                 unaccounted,
                 ..
-            } => Some((remarks.join("; "), *unaccounted)),
+            } => Some((Remark::texts(remarks).join("; "), *unaccounted)),
             _ => None,
         })
         .collect();
@@ -92,7 +92,7 @@ async fn context_overflow_ends_session_with_server_message() {
     assert_eq!(outcome.stop_reason, StopReason::ContextLimit);
     assert_eq!(outcome.unaccounted, 1);
     assert_eq!(
-        outcome.notes,
+        Remark::texts(&outcome.notes),
         [
             "coder, round 1: the server said: the maximum context length is 4096 tokens",
             "coder, round 1: the prompt did not fit the context"

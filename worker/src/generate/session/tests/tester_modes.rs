@@ -53,7 +53,7 @@ fn public_examples_take_precedence_over_tester_cases() {
     assert_eq!(held.tests[0].cases, disputed.task().public_cases);
     assert_eq!(held.outcome().stop_reason, StopReason::Passed);
     assert_eq!(
-        held.outcome().notes,
+        Remark::texts(&held.outcome().notes),
         ["tester, round 0: cases dropped: 1 (1 repeated)"]
     );
 }
@@ -102,7 +102,7 @@ fn review_is_reported_in_place_of_tests() {
         "the coder sees the report as stored"
     );
     assert_eq!(
-        held(&script("review_without_verdict")).outcome().notes,
+        Remark::texts(&held(&script("review_without_verdict")).outcome().notes),
         [
             "tester, round 0: neither PASS nor FAIL, asked again",
             "tester, round 0: neither PASS nor FAIL again, taken as FAIL",

@@ -300,7 +300,9 @@ fn finish_reasons_are_mapped_or_reported_as_unknown() {
         finish("new"),
         (
             FinishReason::Stop,
-            vec!["the answer ended with `new`, taken as `stop`".to_owned()]
+            vec![Remark::UnknownFinish {
+                reason: "new".to_owned()
+            }]
         )
     );
 }
@@ -338,7 +340,7 @@ fn empty_and_reasoning_only_answers_are_accepted() {
     );
     let expected = ServerAnswer {
         reasoning: Some("only thoughts".to_owned()),
-        remarks: vec!["all of the answer came as reasoning".to_owned()],
+        remarks: vec![Remark::other("all of the answer came as reasoning")],
         ..plain("")
     };
     assert_eq!(
@@ -354,7 +356,9 @@ fn empty_and_reasoning_only_answers_are_accepted() {
 fn program_in_reasoning_replaces_an_empty_answer() {
     let reasoning = "I add them.\n\n```python\nprint(1)\n```";
     let expected = ServerAnswer {
-        remarks: vec!["the answer came as reasoning, and is taken from there".to_owned()],
+        remarks: vec![Remark::other(
+            "the answer came as reasoning, and is taken from there",
+        )],
         ..plain(reasoning)
     };
     let pieces = [
@@ -376,7 +380,10 @@ fn stream_without_finish_reason_must_report_usage() {
     let usage = json!({"choices": [], "usage": {"prompt_tokens": 7, "completion_tokens": 3}});
     let whole = answer(&[some.clone(), usage]).unwrap();
     assert_eq!((whole.finish, whole.may_be_cut_off), (FinishReason::Stop, true));
-    assert_eq!(whole.remarks, ["the server gave no `finish_reason`"]);
+    assert_eq!(
+        Remark::texts(&whole.remarks),
+        ["the server gave no `finish_reason`"]
+    );
     assert_eq!(answer(&[some]), Err(RequestFailure::NoReason));
 }
 

@@ -2,7 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
-use roundhouse_proto::{FinishReason, Usage};
+use roundhouse_proto::{FinishReason, Remark, Usage};
 use serde_json::json;
 use strum::VariantArray;
 
@@ -55,7 +55,7 @@ fn sent(api: ApiFormat, call: &ModelCall, refused: &[OptionalParameter]) -> (Val
     for parameter in refused {
         assert!(request.leave_out(*parameter).is_some(), "{parameter:?}");
     }
-    (request.body().into(), request.remarks())
+    (request.body().into(), Remark::texts(&request.remarks()))
 }
 
 #[test]
@@ -96,11 +96,11 @@ fn stop_sequences_are_reduced_then_dropped() {
     assert_eq!(sent(ApiFormat::Responses, &call, &[]), (body, Vec::new()));
     let (body, remarks) = sent(ApiFormat::Chat, &call, &[OptionalParameter::Stop]);
     assert_eq!(body["stop"], json!(["1", "2", "3", "4"]));
-    assert_eq!(remarks, [OptionalParameter::ManyStops.remark()]);
+    assert_eq!(remarks, [OptionalParameter::ManyStops.remark().to_string()]);
     let (body, remarks) = sent(ApiFormat::Chat, &call, &[OptionalParameter::Stop; 2]);
     assert_eq!(
         (body.get("stop"), remarks),
-        (None, vec![OptionalParameter::Stop.remark()])
+        (None, vec![OptionalParameter::Stop.remark().to_string()])
     );
 }
 

@@ -7,7 +7,7 @@
 //! - If it is unknown, but mentions tokens or the request's size, the call gets the next lower power of two too, but never
 //!   less than the limit of a plain run.
 
-use roundhouse_proto::{RemarkForm, Sampling};
+use roundhouse_proto::{KeyRefusalCause, Remark, Sampling, TokenBound};
 
 use super::{RefusalKind, ServerRefusal};
 use crate::llm::ModelCall;
@@ -97,13 +97,13 @@ impl TokenRoom {
     }
 
     /// Tells the user why the limit was lowered, if it was.
-    pub(in crate::llm::remote) fn remark(&self) -> Option<String> {
-        let reason = match self.lowered_by? {
-            RoomBound::Context => "context has room for",
-            RoomBound::Account => "account may use in a minute",
-            RoomBound::Unknown => "server accepts",
+    pub(in crate::llm::remote) fn remark(&self) -> Option<Remark> {
+        let bound = match self.lowered_by? {
+            RoomBound::Context => TokenBound::Context,
+            RoomBound::Account => TokenBound::RateLimit,
+            RoomBound::Unknown => TokenBound::Unknown,
         };
-        Some(RemarkForm::LOWERED_TO_FIT.about(reason))
+        Some(Remark::LoweredToFit { bound })
     }
 }
 
@@ -125,6 +125,17 @@ impl ServerRefusal {
         let has_code = self.codes.iter().any(|code| code == "weight_exceeds_budget");
         let names_limit = CREDIT_FOR_LIMIT.iter().any(|words| self.message.contains(words));
         self.is_lack_of_credit() && (has_code || names_limit)
+    }
+
+    /// Says what is wrong with the key, if the server has refused that.
+    pub(in crate::llm::remote) fn key_cause(&self) -> KeyRefusalCause {
+        if self.blames_limit_for_credit() {
+            KeyRefusalCause::LimitBeyondCredit
+        } else if self.status == Some(402) {
+            KeyRefusalCause::Credit
+        } else {
+            KeyRefusalCause::Key
+        }
     }
 
     /// Whether `max_completion_tokens` beside `max_tokens` may be the cause. Some servers allow only one of the two.

@@ -3,6 +3,7 @@
 use super::*;
 use crate::llm::CallKind;
 use crate::llm::relayed::RelayedChat;
+use roundhouse_proto::TokenBound;
 
 /// Rejects the commonly unsupported parameters, one per request.
 fn reject_parameters(request: &roundhouse_tests::model_server::Request) -> ScriptedResponse {
@@ -24,15 +25,16 @@ fn reject_parameters(request: &roundhouse_tests::model_server::Request) -> Scrip
 async fn unsupported_parameters_are_remembered_per_model() {
     let server = ModelServer::start(reject_parameters);
     let model = model(&server.url(), call_options());
+    let left_out = |name: &str| Remark::UnsupportedParameter {
+        name: name.to_owned(),
+    };
     let expected = ModelReply {
-        remarks: [
-            "`max_tokens` is sent as `max_completion_tokens`: the endpoint asks for it",
-            "`temperature` is left out: the endpoint does not support it",
-            "`top_p` is left out: the endpoint does not support it",
-            "`stream_options` is left out: the endpoint does not support it",
-        ]
-        .map(str::to_owned)
-        .to_vec(),
+        remarks: vec![
+            OptionalParameter::MaxTokens.remark(),
+            left_out("temperature"),
+            left_out("top_p"),
+            left_out("stream_options"),
+        ],
         ..reply("yes")
     };
     assert_eq!(without_parameters(model.call(&ask()).await), Ok(expected.clone()));
@@ -66,7 +68,7 @@ async fn refusal_to_stream_is_remembered() {
     let model = model(&server.url(), call_options());
     let remark = "the answer came in one piece: the endpoint cannot stream it";
     let expected = ModelReply {
-        remarks: vec![remark.to_owned()],
+        remarks: vec![Remark::other(remark)],
         ..reply("yes")
     };
     assert_eq!(without_parameters(model.call(&ask()).await), Ok(expected.clone()));
@@ -83,7 +85,9 @@ async fn low_per_minute_limit_lowers_max_tokens() {
     };
     let good = Scripted::text("yes").with_dialect(UsageDialect::Silent);
     let called = call([refusal(8_096), ScriptedResponse::Reply(good)]).await;
-    let remark = "`max_tokens` is lowered to what the account may use in a minute";
+    let remark = Remark::LoweredToFit {
+        bound: TokenBound::RateLimit,
+    };
     assert_eq!(called.reply(2).remarks, [remark]);
     assert_eq!(tokens_asked_for(&called.server), [4096, 2000]);
 
@@ -118,7 +122,7 @@ async fn truncated_prompt_is_reported_with_hint() {
     let reply = counted(1_500).await.unwrap();
     let remark = "the server read only 1500 tokens of the prompt: its context is too small (for Ollama, set \
                   `OLLAMA_CONTEXT_LENGTH`, or `num_ctx` in a Modelfile)";
-    assert_eq!(reply.remarks, [remark]);
+    assert_eq!(reply.remarks, [Remark::other(remark)]);
 }
 
 fn bad_request(message: &str) -> ScriptedResponse {
@@ -141,9 +145,12 @@ async fn lower_token_limit_is_remembered() {
     let good = || ScriptedResponse::Reply(Scripted::text("yes").with_dialect(UsageDialect::Silent));
     let server = ModelServer::in_sequence([refusal, good(), good()]);
     let model = model(&server.url(), call_options());
-    let remark = "`max_tokens` is lowered from 4096 to 2000: the endpoint takes no more for this model";
+    let remark = Remark::LoweredForModel {
+        wanted: 4096,
+        allowed: 2000,
+    };
     let expected = ModelReply {
-        remarks: vec![remark.to_owned()],
+        remarks: vec![remark],
         ..reply("yes")
     };
     assert_eq!(without_parameters(model.call(&ask()).await), Ok(expected.clone()));
@@ -174,7 +181,9 @@ async fn small_context_lowers_max_tokens() {
     let good = Scripted::text("yes").with_dialect(UsageDialect::Silent);
     let called = call([refusal, ScriptedResponse::Reply(good)]).await;
     let expected = ModelReply {
-        remarks: vec!["`max_tokens` is lowered to what the context has room for".to_owned()],
+        remarks: vec![Remark::LoweredToFit {
+            bound: TokenBound::Context,
+        }],
         ..reply("yes")
     };
     assert_eq!(called.reply(2), &expected);
@@ -244,7 +253,9 @@ async fn unknown_refusal_lowers_max_tokens_no_further_than_the_default() {
         if accepted > 0 {
             assert_eq!(
                 result.unwrap().remarks,
-                ["`max_tokens` is lowered to what the server accepts"]
+                [Remark::LoweredToFit {
+                    bound: TokenBound::Unknown
+                }]
             );
         } else {
             assert!(matches!(result, Err(CallError::Interrupted(_))), "{result:?}");

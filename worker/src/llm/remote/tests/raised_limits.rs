@@ -1,6 +1,6 @@
 //! Tests what becomes of a token limit that the run has raised, at vendors that count or divide the whole limit.
 
-use roundhouse_proto::RemarkForm;
+use roundhouse_proto::TokenBound;
 
 use super::*;
 use crate::llm::answers::{AnswerCache, CachingModel};
@@ -65,7 +65,9 @@ async fn lasting_quota_lowers_the_limit_for_further_calls_too() {
         let reply = client.call(&raised_from(FORMER)).await.unwrap();
         assert_eq!(
             reply.remarks,
-            ["`max_tokens` is lowered to what the account's quota or credit allows"]
+            [Remark::LoweredToFit {
+                bound: TokenBound::Quota
+            }]
         );
     }
     assert_eq!(limits_sent(&server), [HIGH, HIGH, HIGH, 65_536, 65_536]);
@@ -170,7 +172,7 @@ async fn several_answers_may_exceed_the_limit_together() {
             ..ask()
         };
         let reply = client.call(&call).await.unwrap();
-        assert_eq!(RemarkForm::EXCEEDED_LIMIT.is_among(&reply.remarks), is_exceeded);
+        assert_eq!(reply.remarks.contains(&Remark::ExceededLimit), is_exceeded);
     }
 }
 
@@ -208,7 +210,7 @@ async fn cached_repeat_under_the_former_rule_is_not_drawn_again() {
     for limit in [LOW, HIGH] {
         let reply = caching.call(&raised_from(LOW).with_limit(limit)).await.unwrap();
         assert!(
-            reply.reused && reply.remarks.concat().contains("earlier release"),
+            reply.reused && Remark::texts(&reply.remarks).concat().contains("earlier release"),
             "{reply:?}"
         );
     }
@@ -231,7 +233,10 @@ async fn answer_that_a_quota_has_cut_off_is_not_drawn_again() {
             .call(&raised_from(LOW))
             .await
             .unwrap();
-        assert_eq!(reply.remarks.concat().contains("`--answers`"), is_cached);
+        assert_eq!(
+            Remark::texts(&reply.remarks).concat().contains("`--answers`"),
+            is_cached
+        );
     }
     assert_eq!(limits_sent(&server), [HIGH, 65_536]);
 }

@@ -10,7 +10,6 @@ use crate::model::summary::SummaryDocument;
 use crate::output::pages::progress::LiveProgress;
 use crate::output::pages::runs::ListedRun;
 use crate::output::score_table::comparisons::BriefConclusion;
-use crate::sentences::pages::BUDGET_STATUS;
 use crate::sentences::{Texts, fill};
 use crate::statistics::pass_at::PassAt;
 
@@ -128,7 +127,12 @@ fn score_so_far(progress: &LiveProgress, texts: &Texts) -> String {
 /// Words the score. An unfinished run has only a range, and a run that has finished nothing has neither.
 fn saved_score(summary: &SummaryDocument, texts: &Texts) -> String {
     let words = &texts.pages;
-    let state = words.state_name(&summary.status);
+    // The amounts in the status are only the run's share of its experiment's budget, which may be zero.
+    let state = if summary.budget_used_up {
+        words.budget_used_up
+    } else {
+        words.state_name(&summary.status)
+    };
     let Some(rate) = summary.shown_pass_at_1() else {
         return format!("{}; {state}", words.no_score);
     };
@@ -181,7 +185,7 @@ fn unfinished_state(runs: &[&ListedRun], texts: &Texts) -> Option<String> {
     let lacks_budget = runs
         .iter()
         .filter_map(|run| run.summary.as_ref())
-        .any(|summary| summary.status.starts_with(BUDGET_STATUS));
+        .any(|summary| summary.budget_used_up);
 
     let count = fill(words.runs_unfinished, &[&unfinished]);
     Some(if lacks_budget && !is_active {

@@ -139,7 +139,7 @@ async fn restart_completes_interrupted_deletion() {
             .cancel(v1::CancelRequest {
                 run: run.into(),
                 reason,
-                is_for_edit: None,
+                cause: v1::CancelCause::Other.into(),
             })
             .await
             .unwrap();

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use roundhouse_core::run::RunSource;
+use roundhouse_proto::CancelCause;
 
 use super::*;
 use crate::samples::LINGER;
@@ -84,7 +85,7 @@ async fn cancelled_run_is_retried_after_a_restart() {
         .send(Event::CancelRequested {
             run,
             reason,
-            cause: None,
+            cause: CancelCause::Other,
         })
         .await;
     updates(&mut bench, run).await;
@@ -126,7 +127,7 @@ async fn cancel(bench: &mut ControlFixture, run: RunId) {
         .send(Event::CancelRequested {
             run,
             reason,
-            cause: None,
+            cause: CancelCause::Other,
         })
         .await;
     updates(bench, run).await;

@@ -68,7 +68,7 @@ pub(super) fn drive(services: &Services, number: i64) {
         if attempt == ATTEMPTS_MAX {
             let remedy = OmissionRemedy::Hint("fix that, and then repeat the command".to_owned());
             // If even this fails, the store is failing, and a later driver tries again.
-            let _ = wait_for(mandate.give_up(Omission { reason, remedy }));
+            let _ = wait_for(mandate.give_up(Omission::new(reason, remedy)));
         }
         wait_for(tokio::time::sleep(RETRY_PAUSE));
     }

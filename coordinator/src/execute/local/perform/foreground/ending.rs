@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use roundhouse_core::limits::pricing::BudgetUnit;
+use roundhouse_core::limits::pricing::{BudgetUnit, Money};
 use roundhouse_core::run::RunFileSet;
 use roundhouse_core::views::status::{PauseCause, RunState};
 use roundhouse_core::views::summary::RunSummary;
@@ -113,13 +113,14 @@ impl<W: Write> ForegroundRun<'_, W> {
                 notice!("the run is paused {reason}");
                 hint!("resume the run with `{resume}`");
             }
-            PauseCause::Budget(unit) => self.explain_budget(&summary.status, unit, &reason),
+            PauseCause::Budget { unit, .. } => self.explain_budget(&summary.status, unit, &reason),
+            PauseCause::NoBudget { .. } => self.explain_budget(&summary.status, BudgetUnit::Tokens, &reason),
             PauseCause::Crashes if self.explain_crash(&summary.status) => {}
             PauseCause::Crashes => {
                 notice!("the run has stopped: {reason}");
                 hint!("{}", messages::crash_hint(resume));
             }
-            PauseCause::NoModel => {
+            PauseCause::NoModel | PauseCause::EditedMethod => {
                 notice!("the run is paused: {reason}");
                 let servers = self.setup.servers.as_slice();
                 let next = match &self.no_model {
@@ -155,7 +156,8 @@ impl<W: Write> ForegroundRun<'_, W> {
             self.run.budget_origin(unit)
         };
         if !reports_budget(&self.run.request.options.calls, unit) {
-            notice!("the run has stopped: {reason}{origin}");
+            let note = kept(format!("note: the run has stopped: {reason}{origin}"));
+            messages::print(note.with_dollars(state.stopping_cost().map(Money::dollars)));
         }
 
         if self.run.part.is_none() {

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
 use roundhouse_core::views::status::PauseCause;
+use roundhouse_proto::CancelCause;
 use roundhouse_results::files::run_dir::error::RunDirError;
 use roundhouse_results::sentences::Texts;
 use roundhouse_tests::run_fixture::{Fixture, STARTED};
@@ -17,9 +18,7 @@ fn unfinished_run_shows_reason_and_hint() {
     let resume = "coordinator run --resume d";
     let reason = "2 errors\x1b[2J\nreally".to_owned();
     let of = |status| unfinished(&status, resume);
-    let incomplete = RunState::Incomplete {
-        reason: reason.clone(),
-    };
+    let incomplete = RunState::incomplete(reason.clone());
     assert_eq!(
         of(incomplete),
         Some((
@@ -28,7 +27,10 @@ fn unfinished_run_shows_reason_and_hint() {
         ))
     );
     assert_eq!(
-        of(RunState::Cancelled { reason }),
+        of(RunState::Cancelled {
+            cause: CancelCause::Other,
+            reason
+        }),
         Some((
             "cancelled: 2 errors [2J really".to_owned(),
             Some(format!("resume the unfinished problems with `{resume}`"))
@@ -64,7 +66,7 @@ fn paused_run_is_reported_as_unfinished() {
     for progress in [
         stuck,
         ProgressEvent::Stuck(Vec::new()),
-        ProgressEvent::Notice("a".to_owned()),
+        ProgressEvent::Notice("a".into()),
     ] {
         assert!(foreground.on_progress(run.spec.run, progress).is_none());
     }
