@@ -7,7 +7,10 @@
 #[cfg(test)]
 mod tests;
 
-use crate::{CancelCause, CrashKind, ErrorCause, Failure, FailureClass, Remark, TokenBound};
+use crate::{
+    CancelCause, CrashKind, Digest, ErrorCause, Failure, FailureClass, Payload, Remark, StopReason,
+    TokenBound,
+};
 
 /// How a worker's message went on after the name of a method that failed by itself.
 const CRASHES: [&str; 5] = [
@@ -148,6 +151,20 @@ pub fn cancel_cause_without_edit(reason: &str) -> CancelCause {
         CancelCause::Replaced
     } else {
         CancelCause::Other
+    }
+}
+
+/// Reads from the report on a round whether the budget or the context has kept the tester from answering.
+pub fn gave_up(report: &Payload) -> Option<StopReason> {
+    let digest = report.digest();
+    let says = |sentence: &str| digest == Digest::compute(sentence.as_bytes());
+
+    if says("No test ran: the budget was reached.") {
+        Some(StopReason::Budget)
+    } else if says("No test ran: the tester's prompt did not fit the model's context.") {
+        Some(StopReason::ContextLimit)
+    } else {
+        None
     }
 }
 

@@ -569,6 +569,9 @@ pub enum SessionEvent {
         /// Whether the program passed the round's tests or the tester's review. `None` if neither took place.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         passed: Option<bool>,
+        /// Set if the budget or the context has kept the tester from answering. A replay has no other sign of that.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        gave_up: Option<StopReason>,
     },
     /// The process of an external method has ended, and something went wrong in this start or an earlier one.
     MethodEnded(MethodEnding),

@@ -174,6 +174,7 @@ impl ScriptStep {
                 report: Payload::text("2 of 4 passed"),
                 tests_raw: Payload::text("cases"),
                 tests_used: None,
+                gave_up: None,
             },
             Self::Finish(outcome) => SessionEvent::Finished(outcome.clone()),
             Self::Fail(_) => return None,

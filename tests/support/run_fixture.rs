@@ -385,5 +385,6 @@ fn round_end(round: u32, code: Payload, report: &str, tests: &str, used: Option<
         tests_used: used.map(Payload::text),
         program: None,
         passed: used.map(|_| false),
+        gave_up: None,
     }
 }

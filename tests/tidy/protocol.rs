@@ -14,7 +14,7 @@ const PROTOCOLS: [(u64, &str); 2] = [
     ),
     (
         7,
-        "3950eecaac8bd0e73c493adc05d0a94fc43080198a17fc283f39973dcf0515a3",
+        "a8b41d0f8c2fd1face0b35e38cfa5e129117d8789c90365d98e724943b1c55a9",
     ),
 ];
 

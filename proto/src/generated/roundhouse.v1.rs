@@ -1021,6 +1021,9 @@ pub struct RoundEnd {
     /// Whether the program passed the round's tests or the tester's review; unset if neither took place.
     #[prost(bool, optional, tag = "7")]
     pub passed: ::core::option::Option<bool>,
+    /// Set if the budget or the context has kept the tester from answering.
+    #[prost(enumeration = "StopReason", optional, tag = "8")]
+    pub gave_up: ::core::option::Option<i32>,
 }
 /// The outcome of a session.
 #[derive(Clone, PartialEq, ::prost::Message)]

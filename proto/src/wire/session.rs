@@ -324,6 +324,7 @@ oneof! {
         tests_used: optional(part),
         program: optional(part),
         passed,
+        gave_up: optional(choice(StopReason)),
     }),
 }
 

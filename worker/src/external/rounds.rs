@@ -104,6 +104,7 @@ impl MethodRounds {
             tests_raw: Payload::text(""),
             tests_used: None,
             passed,
+            gave_up: None,
         })
     }
 }

@@ -148,6 +148,17 @@ enum TestPurpose {
     Choice(AfterRound),
 }
 
+/// How a round's program was checked.
+#[derive(Clone, Copy)]
+enum RoundCheck {
+    /// Tests or a review have said whether it is right.
+    Done { passed: bool },
+    /// The budget or the context has kept the tester from answering.
+    GaveUp(StopReason),
+    /// It was not checked for another reason.
+    Skipped,
+}
+
 /// The action to take after a round ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AfterRound {
@@ -398,7 +409,15 @@ impl GenerationSession {
         match purpose {
             TestPurpose::Round { tests_raw, .. } => {
                 let tests_used = Some(Payload::text(&self.render_cases(cases)));
-                self.end_round(round, &outcome.text, &tests_raw, tests_used, Some(outcome.passed));
+                self.end_round(
+                    round,
+                    &outcome.text,
+                    &tests_raw,
+                    tests_used,
+                    RoundCheck::Done {
+                        passed: outcome.passed,
+                    },
+                );
                 self.finish_or_repair(round, outcome, labels);
             }
             TestPurpose::Choice(next) => self.proceed(next),
@@ -525,7 +544,11 @@ impl GenerationSession {
     /// round if it has a program.
     fn stop(&mut self, speaker: Speaker, round: u32, reason: StopReason, tests_raw: &str) {
         if speaker == Speaker::Tester {
-            self.end_round(round, untested(reason), tests_raw, None, None);
+            let check = match reason {
+                StopReason::Budget | StopReason::ContextLimit => RoundCheck::GaveUp(reason),
+                _ => RoundCheck::Skipped,
+            };
+            self.end_round(round, untested(reason), tests_raw, None, check);
             self.after_round(round, AfterRound::Stop(reason));
         } else {
             self.finish(reason);
@@ -574,16 +597,20 @@ impl GenerationSession {
         }
     }
 
-    /// Records the end of a round. `passed` is the outcome of the tests or the review, or `None` if the round had
-    /// neither.
+    /// Records the end of a round.
     fn end_round(
         &mut self,
         round: u32,
         report: &str,
         tests_raw: &str,
         tests_used: Option<Payload>,
-        passed: Option<bool>,
+        check: RoundCheck,
     ) {
+        let (passed, gave_up) = match check {
+            RoundCheck::Done { passed } => (Some(passed), None),
+            RoundCheck::GaveUp(reason) => (None, Some(reason)),
+            RoundCheck::Skipped => (None, None),
+        };
         let code = self.history.programs.last().map_or("", String::as_str);
         let patched = self.patched(code).program;
         let program = (patched != code).then(|| Payload::text(&patched));
@@ -596,6 +623,7 @@ impl GenerationSession {
             tests_used,
             program,
             passed,
+            gave_up,
         });
     }
 

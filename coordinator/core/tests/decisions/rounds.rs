@@ -58,6 +58,7 @@ fn session_ended(
         tests_used: None,
         program: patched,
         passed: did_pass,
+        gave_up: None,
     }
 }
 

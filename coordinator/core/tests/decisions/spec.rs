@@ -224,6 +224,7 @@ pub(crate) fn round_end(problem: u32, round: u32) -> SessionEvent {
         tests_used: None,
         program: None,
         passed: Some(false),
+        gave_up: None,
     }
 }
 

@@ -313,6 +313,7 @@ mod tests {
             tests_used: None,
             program: None,
             passed: None,
+            gave_up: None,
         };
         let mut run = run(vec![Vec::new()]);
         let first = [

@@ -280,6 +280,7 @@ pub(super) fn round_end() -> SessionEvent {
         tests_used: Some(blob("used")),
         program: Some(blob("patched")),
         passed: Some(false),
+        gave_up: Some(StopReason::ContextLimit),
     }
 }
 
@@ -329,6 +330,7 @@ pub(super) fn events() -> Vec<SessionEvent> {
         tests_used: None,
         program: None,
         passed: None,
+        gave_up: None,
     });
     events.extend(StopReason::VARIANTS.iter().map(|&stop_reason| {
         SessionEvent::Finished(GenerationOutcome {

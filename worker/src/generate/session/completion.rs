@@ -7,6 +7,7 @@
 use roundhouse_proto::{CodeGap, Completion, FinishReason, Speaker, StopReason};
 
 use super::GenerationSession;
+use super::RoundCheck;
 use crate::llm::{CallKind, ConversationMessage, ModelCall};
 
 /// The input for a base model on one problem.
@@ -94,7 +95,13 @@ impl GenerationSession {
         }
         if reason == StopReason::RoundLimit {
             self.history.programs.push(code);
-            self.end_round(0, "No test ran: a base model gets no feedback.", "", None, None);
+            self.end_round(
+                0,
+                "No test ran: a base model gets no feedback.",
+                "",
+                None,
+                RoundCheck::Skipped,
+            );
         }
         self.finish(reason);
     }

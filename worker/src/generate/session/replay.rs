@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roundhouse_proto::{
     Digest, EvaluationReport, ExtractionVersion, FinishReason, Payload, SessionEvent, Speaker, StopReason,
+    old_sentences,
 };
 use strum::{Display, VariantArray};
 
@@ -362,7 +363,27 @@ impl EventKey {
 /// whether a text is stored inline or as a blob.
 fn has_same_consequences(expected: &SessionEvent, stored: &SessionEvent) -> bool {
     let consequences = Consequences::from_event(expected);
-    consequences.is_some() && consequences == Consequences::from_event(stored)
+    consequences.is_some()
+        && consequences == Consequences::from_event(stored)
+        && has_same_feedback(expected, stored)
+}
+
+/// Whether a stored round gives the coder the expected report. Without tests or a review, only the user reads the report.
+fn has_same_feedback(expected: &SessionEvent, stored: &SessionEvent) -> bool {
+    match (expected, stored) {
+        (
+            SessionEvent::RoundEnd {
+                report,
+                passed: Some(_),
+                ..
+            },
+            SessionEvent::RoundEnd {
+                report: stored_report,
+                ..
+            },
+        ) => report.digest() == stored_report.digest(),
+        _ => true,
+    }
 }
 
 /// The parts of an event that determine how the session goes on.
@@ -376,7 +397,7 @@ enum Consequences {
     RoundEnd {
         round: u32,
         code: Digest,
-        report: Digest,
+        gave_up: Option<StopReason>,
     },
     Finished {
         stop_reason: StopReason,
@@ -403,11 +424,15 @@ impl Consequences {
                 cases: *cases,
             }),
             SessionEvent::RoundEnd {
-                round, code, report, ..
+                round,
+                code,
+                report,
+                gave_up,
+                ..
             } => Some(Self::RoundEnd {
                 round: *round,
                 code: code.digest(),
-                report: report.digest(),
+                gave_up: gave_up.or_else(|| old_sentences::gave_up(report)),
             }),
             SessionEvent::Finished(outcome) => Some(Self::Finished {
                 stop_reason: outcome.stop_reason,

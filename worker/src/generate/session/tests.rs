@@ -8,6 +8,7 @@ mod methods;
 mod narrow;
 pub(super) mod scripted;
 mod tester_modes;
+mod untested_rounds;
 
 use std::collections::BTreeMap;
 use std::path::Path;

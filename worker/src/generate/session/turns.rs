@@ -4,7 +4,7 @@
 
 use roundhouse_proto::{FinishReason, Speaker, StopReason, TesterMode};
 
-use super::{AfterRound, CallAttempt, GenerationSession};
+use super::{AfterRound, CallAttempt, GenerationSession, RoundCheck};
 use crate::generate::asserts;
 use crate::generate::cases::{self, GatheredCases};
 use crate::generate::method;
@@ -65,7 +65,7 @@ impl GenerationSession {
         } else if !method::has_rounds(self.task.settings.method) {
             let method = self.task.settings.method;
             let report = format!("No test ran: the method `{method}` has no tester.");
-            self.end_round(round, &report, "", None, None);
+            self.end_round(round, &report, "", None, RoundCheck::Skipped);
             self.after_round(round, AfterRound::Stop(StopReason::RoundLimit));
         } else if round + 1 >= self.task.settings.max_rounds {
             self.stop(Speaker::Tester, round, StopReason::RoundLimit, "");
@@ -178,7 +178,7 @@ impl GenerationSession {
 
         let report = report_text::on_review(&review);
         let passed = review.opinion == Some(ReviewVerdict::Pass);
-        self.end_round(round, &report, text, None, Some(passed));
+        self.end_round(round, &report, text, None, RoundCheck::Done { passed });
 
         let next = if passed {
             AfterRound::Stop(StopReason::Passed)

@@ -120,6 +120,7 @@ fn event() -> impl Strategy<Value = SessionEvent> {
                 tests_used: Some(tests_used),
                 program: Some(program),
                 passed: Some(false),
+                gave_up: Some(StopReason::ContextLimit),
             },
         );
     let finished = (payload(), texts(), remarks()).prop_map(|(program, patched, notes)| {
