@@ -57,8 +57,8 @@ pub(crate) fn fill_unchecked(template: &str, values: &[&dyn Display]) -> String 
 pub const fn placeholder_count(text: &str) -> usize {
     let mut rest = text.as_bytes();
     let mut count = 0;
-    while let [first, after @ ..] = rest {
-        if let (b'{', [b'}', ..]) = (*first, after) {
+    while let [_, after @ ..] = rest {
+        if let [b'{', b'}', ..] = rest {
             count += 1;
         }
         rest = after;
