@@ -95,6 +95,13 @@ fn remark_with_tokens(sentence: &str) -> Option<Remark> {
         return Some(Remark::SmallContext { tokens });
     }
     if let Some(tokens) = tokens_between(
+        "the server read only ",
+        " tokens of the prompt: its context is too small (for Ollama, set `OLLAMA_CONTEXT_LENGTH`, or `num_ctx` in a \
+         Modelfile)",
+    ) {
+        return Some(Remark::CutPrompt { tokens });
+    }
+    if let Some(tokens) = tokens_between(
         "the method asks for more than ",
         " tokens; to allow that, raise `--max-tokens`",
     ) {

@@ -36,6 +36,8 @@ pub enum Remark {
     OutgrownContext { tokens: u64 },
     /// Ollama's context is not known to have room for this raised limit.
     SmallContext { tokens: u64 },
+    /// The server has read only this many tokens of the prompt, because its context is too small.
+    CutPrompt { tokens: u64 },
     /// The server has reported another model than the one that was asked.
     AnsweringModel { asked: String, reported: String },
     /// An answer to this call broke off, and was drawn again. As a remark, this fact stays with copies of the answer.
@@ -145,6 +147,11 @@ impl Display for Remark {
                 "Ollama's context may be too small for answers of {} tokens, and the model loses its prompt once the \
                  context is full; raise `OLLAMA_CONTEXT_LENGTH`, or set a `--max-tokens` that fits",
                 thousands(*tokens)
+            ),
+            Self::CutPrompt { tokens } => write!(
+                f,
+                "the server read only {tokens} tokens of the prompt: its context is too small (for Ollama, set \
+                 `OLLAMA_CONTEXT_LENGTH`, or `num_ctx` in a Modelfile)"
             ),
             Self::AnsweringModel { asked, reported } => {
                 write!(f, "the server answers `{asked}` with `{reported}`")

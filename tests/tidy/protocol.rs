@@ -14,7 +14,7 @@ const PROTOCOLS: [(u64, &str); 2] = [
     ),
     (
         7,
-        "a8b41d0f8c2fd1face0b35e38cfa5e129117d8789c90365d98e724943b1c55a9",
+        "48acafc4e25051ac0eef5936bda701e6a9168861e96de74b8b45c6932c786e5b",
     ),
 ];
 

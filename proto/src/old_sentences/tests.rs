@@ -41,6 +41,8 @@ fn old_remarks_become_their_kinds() {
         "Ollama's context may be too small for answers of 131,072 tokens, and the model loses its prompt once the \
          context is full; raise `OLLAMA_CONTEXT_LENGTH`, or set a `--max-tokens` that fits":
             {"kind": "small_context", "tokens": 131_072},
+        "the server read only 10 tokens of the prompt: its context is too small (for Ollama, set \
+         `OLLAMA_CONTEXT_LENGTH`, or `num_ctx` in a Modelfile)": {"kind": "cut_prompt", "tokens": 10},
         "the server answers `a` with `b`": {"kind": "answering_model", "asked": "a", "reported": "b"},
         OLD_REDRAWN: {"kind": "redrawn"},
         "the method's standard output holds several programs, so a draft may be judged; print only the answer there, or \

@@ -309,11 +309,7 @@ impl RemoteModel {
             );
         }
 
-        Some(Remark::other(format!(
-            "the server read only {} tokens of the prompt: its context is too small (for Ollama, set \
-             `OLLAMA_CONTEXT_LENGTH`, or `num_ctx` in a Modelfile)",
-            usage.input
-        )))
+        Some(Remark::CutPrompt { tokens: usage.input })
     }
 
     /// Returns how long to keep retrying a call during an outage. If the server rejects the requested model, the call

@@ -254,6 +254,7 @@ pub(super) fn remarks() -> Vec<Remark> {
             asked: "a".to_owned(),
             reported: "b".to_owned(),
         },
+        Remark::CutPrompt { tokens: 7 },
         Remark::Redrawn,
         Remark::SeveralPrograms,
         Remark::OlderExtraction,

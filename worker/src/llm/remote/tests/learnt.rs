@@ -122,7 +122,7 @@ async fn truncated_prompt_is_reported_with_hint() {
     let reply = counted(1_500).await.unwrap();
     let remark = "the server read only 1500 tokens of the prompt: its context is too small (for Ollama, set \
                   `OLLAMA_CONTEXT_LENGTH`, or `num_ctx` in a Modelfile)";
-    assert_eq!(reply.remarks, [Remark::other(remark)]);
+    assert_eq!(Remark::texts(&reply.remarks), [remark]);
 }
 
 fn bad_request(message: &str) -> ScriptedResponse {
