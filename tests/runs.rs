@@ -25,6 +25,7 @@ mod identity;
 mod judging;
 mod languages;
 mod large_data;
+mod losses;
 mod methods;
 mod missing_keys;
 mod naming;

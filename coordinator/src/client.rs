@@ -32,7 +32,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
 use roundhouse_proto::protocol::{self, CallerKind, PeerRelease};
 use roundhouse_proto::wire::{WireError, v1};
@@ -367,12 +366,9 @@ impl CoordinatorConnection {
         Ok(self.call(ControlPlaneClient::cancel, request).await?.try_into()?)
     }
 
-    /// Reopens the samples of `run` that were cancelled or have an error within `scope`, and returns their number.
-    pub(crate) async fn retry(&self, run: RunId, scope: RetryScope) -> Result<u64, ClientError> {
-        let request = v1::RetryRequest {
-            run: run.into(),
-            keeps_crashes: scope == RetryScope::Losses,
-        };
+    /// Reopens the samples of `run` that were cancelled or have an error, and returns their number.
+    pub(crate) async fn retry(&self, run: RunId) -> Result<u64, ClientError> {
+        let request = v1::RetryRequest { run: run.into() };
         Ok(self.call(ControlPlaneClient::retry, request).await?.problems_n)
     }
 

@@ -248,6 +248,8 @@ impl<W: Write> RunConsole<W> {
             self.line(texts.later_stage);
         } else if figures.has_finished_nothing() {
             self.line(texts.nothing_finished);
+        } else if figures.without_verdict == figures.total && figures.total > 0 {
+            self.line(texts.no_verdict);
         } else {
             self.scores(figures);
         }
@@ -325,25 +327,23 @@ impl<W: Write> RunConsole<W> {
     /// Prints the scores.
     pub fn scores(&mut self, figures: &RunStatistics) {
         let texts = self.texts;
-        let pass_at_1 = format!("{:.2}", figures.pass_at_1());
-        self.fill(texts.pass_at_1, &[&pass_at_1, &figures.passed, &figures.total]);
+        let pass_at_1 = figures.pass_at_1();
+        match texts.pass_at_1_range(pass_at_1) {
+            Some(range) => self.line(&range),
+            None => self.fill(texts.pass_at_1, &[&pass_at_1.text(2)]),
+        }
         if let Some(line) = texts.official_score(figures.suites.as_ref()) {
             self.line(&line);
         }
-        if let Some(range) = figures.score_range() {
-            self.warning(&texts.score_range(&range, figures.problems), MessageKind::Routine);
+        if let Some(line) = texts.packages.points_line(figures.points, figures.points_range) {
+            self.line(&line);
         }
 
-        if let Some(points) = figures.points {
-            self.line(&texts.packages.mean_points(points));
-        }
-
-        for pass_at in figures.pass_at_shown() {
-            self.line(&texts.pass_at(pass_at));
+        for line in texts.pass_at_lines(&figures.pass_at, &figures.pass_at_range) {
+            self.line(&line);
         }
         if let Some(judgeable) = &figures.judgeable {
-            let rate = format!("{:.1}", judgeable.rate);
-            self.fill(texts.judgeable, &[&rate, &judgeable.passed, &judgeable.total]);
+            self.fill(texts.judgeable, &[&judgeable.text(1)]);
         }
         for line in texts.packages.categories(&figures.by_category) {
             self.line(&line);
@@ -352,7 +352,7 @@ impl<W: Write> RunConsole<W> {
             self.line(&line);
         }
 
-        if let Some(line) = texts.harness_idioms(figures.harness_idioms.as_ref(), figures.total) {
+        if let Some(line) = texts.harness_idioms(figures.harness_idioms.as_ref(), pass_at_1) {
             self.line(&line);
         }
         if figures.problems_joined > 0 {
@@ -412,18 +412,13 @@ impl<W: Write> RunConsole<W> {
             self.texts.unjudged.to_owned()
         } else if figures.is_later_stage {
             self.texts.later_stage.to_owned()
-        } else if let Some(range) = figures.score_range() {
+        } else if let Some(range) = figures.pass_at_1().range {
             fill(
                 self.texts.scores.finished,
                 &[&(range.total - range.without_verdict), &range.total],
             )
         } else {
-            format!(
-                "Pass@1 {:.2}% ({}/{})",
-                figures.pass_at_1(),
-                figures.passed,
-                figures.total
-            )
+            format!("Pass@1 {}", figures.pass_at_1().text(2))
         };
         let time = duration(figures.times.total_cs as f64 / 100.0);
         let cost = match figures.cost {

@@ -58,7 +58,7 @@ pub use gap::{CodeGap, GAP_MARK};
 pub use ids::{CoordinatorId, JobId, JobKind, LeaseId, ProcessId, RunId, WorkerId};
 pub use language::Language;
 pub use limits::Limits;
-pub use notice::{ExpectedBill, Notice};
+pub use notice::{ExpectedBill, LOSS_REPEATS_MAX, Notice};
 pub use problem::{Case, Problem, Program, ReferenceMaterial, TestSet, Tier};
 pub use recording::{RecordedCall, Recording};
 pub use remark::{FreeText, Remark, TokenBound};

@@ -5,6 +5,9 @@ use std::fmt::{self, Display};
 use crate::Remark;
 use crate::amounts::{counted, rounded_tokens, usd};
 
+/// How often a run repeats a sample that the server or the judge has lost.
+pub const LOSS_REPEATS_MAX: u32 = 3;
+
 /// A message about a run. [`Display`] gives its English words.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Notice {
@@ -19,6 +22,11 @@ pub enum Notice {
         total: u64,
         bill: ExpectedBill,
         minutes_left: u64,
+    },
+    /// The run repeats its lost samples.
+    LossesRepeated {
+        /// The number of this repeat, from 1.
+        count: u32,
     },
     /// A message that is neither translated nor compared by its figures.
     Other(String),
@@ -38,7 +46,7 @@ impl Notice {
     pub fn dollars(&self) -> Option<f64> {
         match self {
             Self::Estimate { bill, .. } => bill.dollars,
-            Self::Remark(_) | Self::BudgetHoldsCalls | Self::Other(_) => None,
+            Self::Remark(_) | Self::BudgetHoldsCalls | Self::LossesRepeated { .. } | Self::Other(_) => None,
         }
     }
 }
@@ -66,6 +74,10 @@ impl Display for Notice {
                 f,
                 "estimate after {basis} of {total} samples: the run takes about {bill}, and {} of generation",
                 counted(*minutes_left, "more minute")
+            ),
+            Self::LossesRepeated { count } => write!(
+                f,
+                "repeating the samples that the server or the judge has lost ({count} of at most {LOSS_REPEATS_MAX} times)"
             ),
             Self::Other(text) => f.write_str(text),
         }

@@ -32,11 +32,6 @@ fn report(place: &TestDir) -> String {
     fs::read_to_string(place.run_dir().join("REPORT.txt")).unwrap()
 }
 
-fn line_after_the_score(text: &str) -> &str {
-    let mut lines = text.lines().skip_while(|line| !line.contains("Pass@1"));
-    lines.nth(1).unwrap()
-}
-
 /// A model that needs more than 4,096 tokens for its reasoning.
 fn reasoning_model() -> ModelServer {
     ModelServer::start(|request| match request.body["max_tokens"].as_u64() {
@@ -103,15 +98,18 @@ fn context_overflow_leaves_run_resumable() {
     let server = ModelServer::in_sequence([
         ScriptedResponse::text(RIGHT),
         too_small(),
+        too_small(),
+        too_small(),
+        too_small(),
         ScriptedResponse::text(RIGHT),
     ]);
     let place = TestDir::new();
     let ran = run(&place, &server, 2, &[]);
     assert_eq!(ran.code, Some(3), "{}", ran.stderr);
     assert!(ran.stdout.contains("--max-model-len"), "{}", ran.stdout);
-    let range = "  ⚠️ Unfinished run: no verdict for 1 of 2 problems; the final score will lie between 50.00% and 100.00%";
-    assert_eq!(line_after_the_score(&ran.stdout), range);
-    assert_eq!(line_after_the_score(&report(&place)), range);
+    let range = "Pass@1: 50.00% – 100.00% (1/2), 1 without a verdict\n";
+    assert!(ran.stdout.contains(range), "{}", ran.stdout);
+    assert!(report(&place).contains(range));
     assert!(!ran.stdout.contains(FINISHED), "{}", ran.stdout);
 
     let run_dir = place.run_dir();
@@ -126,7 +124,7 @@ fn context_overflow_leaves_run_resumable() {
 
     let resumed = place.coordinator(&["run", "--resume", run_dir]);
     assert!(resumed.stdout.contains("(2/2)") && resumed.stdout.contains(FINISHED));
-    assert!(!report(&place).contains("Unfinished"));
+    assert!(!report(&place).contains("without a verdict"));
     assert!(table().contains("100.0 [34.2, 100.0]\n"), "{}", table());
 }
 
@@ -142,7 +140,7 @@ fn run_pauses_when_every_call_is_rejected() {
         "{}",
         ran.stderr
     );
-    assert!(line_after_the_score(&ran.stdout).contains("no verdict for 30 of 30"));
+    assert!(ran.stdout.contains("No score: no sample has a verdict"));
 }
 
 #[test]
@@ -154,7 +152,10 @@ fn staged_run_judges_programs_after_exhausting_budget() {
     let ran = run(&place, &server, 4, &["--staged", "--budget-tokens", "1"]);
     assert_eq!((ran.code, server.calls_n()), (Some(3), 1), "{}", ran.stderr);
     assert_eq!(summary(&place)["passed"], 1);
-    assert!(line_after_the_score(&ran.stdout).contains("between 25.00% and 100.00%"));
+    assert!(
+        ran.stdout
+            .contains("Pass@1: 25.00% – 100.00% (1/4), 3 without a verdict")
+    );
     assert!(!ran.stdout.contains(FINISHED), "{}", ran.stdout);
 }
 

@@ -528,7 +528,7 @@ fn quiet_command_says_why_it_asks_again_and_names_no_later_stage() {
 
 #[test]
 fn evaluating_an_experiment_with_errors_again_keeps_its_exit_code() {
-    let comparison = Comparison::losing(&[1]);
+    let comparison = Comparison::losing(&[1, 2, 3, 4]);
     comparison.run("--method direct --generate-only", 3);
 
     comparison.command("evaluate --run out/e", 3);

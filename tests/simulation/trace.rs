@@ -117,7 +117,6 @@ pub(crate) fn event(event: &Event) -> String {
                 },
         } => format!("link {link}: {} under {lease}: {}", job(of), result(came)),
         Event::RetryRequested { .. }
-        | Event::LossRetryRequested { .. }
         | Event::CancelRequested { .. }
         | Event::DeleteRequested { .. }
         | Event::StopRequested { .. }

@@ -23,7 +23,7 @@ use roundhouse_core::{
     Command, Coordinator, Effects, Event, EventTime, LinkId, Owner, OwnerKind, ProgressEvent, RunFiles,
 };
 use roundhouse_proto::link::{CoordMsg, WorkerMsg};
-use roundhouse_proto::{RunId, SessionEvent, WorkerId};
+use roundhouse_proto::{Notice, RunId, SessionEvent, WorkerId};
 
 use crate::simulation::ledger::{BilledCall, CallFate, Ledger};
 use crate::simulation::links::Links;
@@ -122,7 +122,8 @@ impl World {
             wall: stamp(0),
         };
         let specs = BTreeMap::new();
-        let coordinator = Coordinator::start(plan.timing, disk.stored(), &specs, now, &mut effects);
+        let mut coordinator = Coordinator::start(plan.timing, disk.stored(), &specs, now, &mut effects);
+        coordinator.enable_loss_repeats();
         let members = plan.members.iter().cloned();
         let workers: Vec<_> = (1..)
             .zip(members)
@@ -252,6 +253,7 @@ impl World {
             _ => None,
         };
         self.coordinator.handle(self.now(), event, &mut effects);
+        self.count_loss_repeats(&effects);
         self.check_offers(&effects);
         self.check_shares(&effects);
         let is_answer = |command: &Command| {
@@ -407,13 +409,15 @@ impl World {
 
     /// Starts a coordinator from the stored state.
     fn started(&self, effects: &mut Effects) -> Coordinator {
-        Coordinator::start(
+        let mut coordinator = Coordinator::start(
             self.plan.timing,
             self.disk.stored(),
             &self.specs(),
             self.now(),
             effects,
-        )
+        );
+        coordinator.enable_loss_repeats();
+        coordinator
     }
 
     // --- user commands
@@ -443,6 +447,19 @@ impl World {
             spec_blob,
             owner,
         });
+    }
+
+    /// A run that repeats its losses reopens jobs, as a user's retry does.
+    fn count_loss_repeats(&mut self, effects: &Effects) {
+        for command in &effects.commands {
+            if let Command::Notify {
+                run,
+                progress: ProgressEvent::Notice(Notice::LossesRepeated { .. }),
+            } = command
+            {
+                *self.retries.entry(*run).or_default() += 1;
+            }
+        }
     }
 
     fn retry(&mut self, run: RunId) {

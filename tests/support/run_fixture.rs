@@ -244,6 +244,7 @@ impl Fixture {
         Arc::make_mut(&mut self.run.spec).problems.push(problem);
         self.run.problems.push(ProblemSummary {
             outcome,
+            counts_as_failed: false,
             events,
             callers: Vec::new(),
             senders: Vec::new(),

@@ -170,6 +170,7 @@ fn run_record(spec: Digest) -> RunRecord {
         source: None,
         shared_budget: None,
         needs_budget: false,
+        loss_repeats: Default::default(),
         repeated_unix_us: None,
         comparisons: None,
         library_lists: Vec::new(),

@@ -51,8 +51,6 @@ pub struct Comparison {
     pub stages: BTreeSet<RunId>,
     /// The runs that the driver has started or continued. It does that once, because continuing a run retries its errors.
     pub started: BTreeSet<RunId>,
-    /// How often the driver has repeated the losses of each run.
-    pub repeats: BTreeMap<RunId, u32>,
     /// How often it was woken to repeat a check that the model's server had not answered.
     pub recheck_count: u32,
     /// What the driver has done.
@@ -103,7 +101,7 @@ pub struct RunMark {
     tokens: u64,
 }
 
-/// Why a comparison gets no further stages or repeats.
+/// Why a comparison gets no further stages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the messages describe the variants")]

@@ -28,7 +28,6 @@ use crate::record::{JobRecord, PendingFile, RunRecord, StoreWrite, StoredRecords
 use crate::run::{CallLimits, RunSpec};
 use crate::runs::pending_files::PendingFiles;
 use crate::runs::pipeline::Run;
-use crate::runs::retry_scope::RetryScope;
 use crate::views::figures::LifetimeCounters;
 use crate::views::summary::RunSummary;
 use crate::workers::checks::{CheckId, WorkerCheck};
@@ -134,6 +133,8 @@ pub struct Coordinator {
     pub(crate) pending_files: PendingFiles,
     /// See [`Self::serve_many`].
     pub(crate) serves_many: bool,
+    /// See [`Self::enable_loss_repeats`].
+    pub(crate) repeats_losses: bool,
     /// See [`Self::is_copying`].
     pub(crate) is_copying: bool,
     /// When the coordinator started.
@@ -297,8 +298,7 @@ impl Coordinator {
             Event::HoldEnded { spec, spec_blob } => self.hold_ended(now, spec, spec_blob, effects),
             Event::HoldsReviewed { unattended } => self.holds_reviewed(now, &unattended, effects),
             Event::ComparisonsChanged { run, blob } => self.comparisons_changed(run, blob, effects),
-            Event::RetryRequested { run } => self.retry_requested(now, run, RetryScope::All, effects),
-            Event::LossRetryRequested { run } => self.retry_requested(now, run, RetryScope::Losses, effects),
+            Event::RetryRequested { run } => self.retry_requested(now, run, effects),
             Event::CancelRequested { run, reason, cause } => {
                 self.cancel_requested(now, run, &reason, cause, effects);
             }

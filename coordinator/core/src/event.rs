@@ -58,8 +58,6 @@ pub enum Event {
     /// The user retries a run: problems that ended with an infrastructure error are attempted again. A run that was
     /// stopping continues, and a cancelled run is reopened.
     RetryRequested { run: RunId },
-    /// A driver retries a run in the same way, except that the samples on which its method has crashed keep their errors.
-    LossRetryRequested { run: RunId },
     /// The user cancels a run. Finished problems keep their results, and the others are not run. Ignored if the run is
     /// over.
     CancelRequested {

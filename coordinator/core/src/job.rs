@@ -10,7 +10,7 @@ use crate::leases::history::LeaseHistory;
 use crate::record::{
     AnswerOrigin, EvaluationSubject, JobOutcome, JobRecord, LAST_FAILURE_CHARS_MAX, StoredState,
 };
-use crate::runs::retry_scope::RetryScope;
+use crate::runs::losses::RetryScope;
 
 /// State of a job.
 ///
@@ -202,9 +202,13 @@ impl Job {
         matches!(self.state, JobState::Settled(_))
     }
 
+    pub(crate) fn has_error_in(&self, scope: RetryScope) -> bool {
+        matches!(self.outcome(), Some(JobOutcome::Error(failure)) if scope.includes(self.id.kind, failure))
+    }
+
     /// Reopens the job if it ended with an error in `scope`. Returns whether it was reopened.
     pub(crate) fn reopen_error(&mut self, scope: RetryScope) -> bool {
-        if !matches!(self.outcome(), Some(JobOutcome::Error(failure)) if scope.includes(failure)) {
+        if !self.has_error_in(scope) {
             return false;
         }
 

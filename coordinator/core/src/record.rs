@@ -20,6 +20,7 @@ pub use crate::leases::history::{
 use crate::limits::pricing::RunBudget;
 use crate::owner::Owner;
 use crate::run::{CallLimits, RunSpec};
+pub use crate::runs::losses::LossRepeats;
 
 /// A pause that a user requested.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,6 +111,9 @@ pub struct RunRecord {
     /// Whether the answers have proved so long that the run continues only with a budget.
     #[serde(default, skip_serializing_if = "is_default")]
     pub needs_budget: bool,
+    /// How often the run has repeated its lost samples.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub loss_repeats: LossRepeats,
     /// When a repeated command last chose this run of an external method.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeated_unix_us: Option<i64>,
@@ -145,6 +149,9 @@ pub struct RunTotals {
     pub passed_n: u32,
     pub failed_n: u32,
     pub errors_n: u32,
+    /// Releases up to 0.9 did not store this.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub failed_errors_n: u32,
     /// The number of samples whose examples ended with an infrastructure error.
     #[serde(default)]
     pub examples_errors_n: u32,

@@ -77,8 +77,8 @@ use self::warnings::WarningTexts;
 use self::workers::WorkerTexts;
 use crate::model::scores::{HarnessIdioms, OfficialDeparture, SuiteScore, SuiteScores};
 use crate::model::subject::benchmark_name;
-use crate::statistics::pass_at::PassAt;
-use crate::statistics::score_range::ScoreRange;
+use crate::statistics::pass_at::{PassAt, PassAtRange, shown, shown_ranges};
+use crate::statistics::score_range::PassRate;
 
 /// The width of a separator line, in characters.
 const RULE_CHARS: usize = 80;
@@ -165,28 +165,26 @@ words! {
         evaluation_time "⏱️  评估耗时: {} 秒" "⏱️  Evaluation time: {} s",
         counting "[步骤 4/5] 统计结果..." "[Step 4/5] Computing the results...",
         results "📊 最终结果" "📊 Results",
-        pass_at_1 "✅ Pass@1: {}% ({}/{})" "✅ Pass@1: {}% ({}/{})",
+        pass_at_1 "✅ Pass@1: {}" "✅ Pass@1: {}",
+        /// Takes the place of `pass_at_1` while samples are unfinished or lost. Also used in REPORT.txt.
+        pass_at_1_range "Pass@1: {}, {} 个没有判定" "Pass@1: {}, {} without a verdict",
         /// Replaces the scores of a run that only generated. Also used in REPORT.txt and in the pages.
         later_stage "没有分数: 这些样本只用于基线的重试曲线" "No score: these samples only extend the curve of a baseline",
         unjudged "没有分数: 程序尚未评测" "No score: the programs are not judged yet",
         nothing_finished "没有分数: 还没有完成任何样本" "No score: no sample has finished",
-        /// Follows the Pass@1 line for an unfinished run. Also used in REPORT.txt.
-        score_range "  ⚠️ 运行未完成: {}/{} {}没有判定结果, 最终得分将在 {}% 到 {}% 之间" "  ⚠️ Unfinished run: no verdict for {} of {} {}; the final score will lie between {}% and {}%",
-        /// What `score_range` counts: problems, or samples if there are several per problem.
-        counted_problems "道题" "problems",
-        counted_samples "个样本" "samples",
+        no_verdict "没有分数: 还没有任何样本得到判定" "No score: no sample has a verdict",
         /// The line with the pass rate among problems that can be judged. Also used in REPORT.txt.
-        judgeable "  - 可判题目通过率: {}% ({}/{})" "  - Pass rate of judgeable problems: {}% ({}/{})",
+        judgeable "  - 可判题目通过率: {}" "  - Pass rate of judgeable problems: {}",
         /// The line for one named score. Also used in REPORT.txt.
-        named_score "  - 分数 {}: {}% ({}/{})" "  - Score {}: {}% ({}/{})",
-        official_score "  - 官方评测: {}% ({}/{}), {}" "  - Official judge: {}% ({}/{}), {}",
+        named_score "  - 分数 {}: {}" "  - Score {}: {}",
+        official_score "  - 官方评测: {}, {}" "  - Official judge: {}, {}",
         comparable "可与已发表的得分比较" "comparable with published scores",
         not_comparable "不能与已发表的得分比较, 因为{}" "not comparable with published scores, because {}",
         fewer_tests "只运行了部分测试" "only some of the tests were run",
         ignored_exit_status "忽略了程序的退出状态" "the programs' exit statuses were ignored",
         round_checkers "各轮之间的公开测试用了检查器或误差容限" "checkers or tolerances judged the public tests between rounds",
-        base_and_plus "  - 基础测试: {}% ({}/{}), 加上扩展测试: {}% ({}/{})" "  - Base tests: {}% ({}/{}), with the added tests: {}% ({}/{})",
-        harness_idioms "  - 已通过、但写法可能被基准的官方评测判错的程序: {} ({}); 不计这些程序: {}% ({}/{})" "  - Passing programs that the benchmark's own harness may fail: {} ({}); without them: {}% ({}/{})",
+        base_and_plus "  - 基础测试: {}, 加上扩展测试: {}" "  - Base tests: {}, with the added tests: {}",
+        harness_idioms "  - 已通过、但写法可能被基准的官方评测判错的程序: {} ({}); 不计这些程序: {}" "  - Passing programs that the benchmark's own harness may fail: {} ({}); without them: {}",
         /// The line that counts the problems whose tests run in the program's process. Also used in REPORT.txt.
         problems_joined "  - 测试与程序在同一进程中运行的题目: {} (这样的程序可以伪造判定结果)" "  - Problems whose tests ran in the program's process: {} (such a program can forge its verdict)",
         /// The line that counts the samples with a value that could not be copied. Also used in REPORT.txt.
@@ -195,6 +193,7 @@ words! {
         unsupported "评测主机的沙箱不支持 {}, 用到这些功能的正确程序也会失败" "The sandbox on the judging host did not support {}, so a correct program that needs this fails",
         /// The pass@k line. It is in lower case, so that a search for `Pass@1` matches only the main score.
         pass_at "  - pass@{}: {}% (95% 置信区间 {}%–{}%)" "  - pass@{}: {}% (95% confidence interval {}%–{}%)",
+        pass_at_range "  - pass@{}: {}" "  - pass@{}: {}",
         total_time "⏱️  总耗时: {} 秒" "⏱️  Total time: {} s",
         generation_share "   - 代码生成: {} 秒 ({}%)" "   - Generation: {} s ({}%)",
         evaluation_share "   - 代码评估: {} 秒 ({}%)" "   - Evaluation: {} s ({}%)",
@@ -266,35 +265,21 @@ impl Texts {
         lines.map(|(line, name)| fill(line, &[&report_line(name, MESSAGE_CHARS_MAX)]))
     }
 
-    /// Formats the line that follows Pass@1 for an unfinished run with `problems` problems.
-    pub fn score_range(&self, range: &ScoreRange, problems: usize) -> String {
-        let counted = if range.total > problems {
-            self.counted_samples
-        } else {
-            self.counted_problems
-        };
-        let low = format!("{:.2}", range.low);
-        let high = format!("{:.2}", range.high);
-
-        fill(
-            self.score_range,
-            &[&range.without_verdict, &range.total, &counted, &low, &high],
-        )
+    /// Formats the range of Pass@1 with the number of samples without a verdict. Returns `None` for a single score.
+    pub fn pass_at_1_range(&self, score: PassRate) -> Option<String> {
+        let without_verdict = score.range?.without_verdict;
+        Some(fill(self.pass_at_1_range, &[&score.text(2), &without_verdict]))
     }
 
     /// Formats the line that follows Pass@1, if the run has the official judge's score beside it.
     pub fn official_score(&self, suites: Option<&SuiteScores>) -> Option<String> {
         let score = suites?.values().find(|score| score.by_official_judge)?;
-        let rate = format!("{:.2}", score.rate);
         let comparability = match score.departure {
             Some(departure) => self.official_departure(departure),
             None => self.comparable.to_owned(),
         };
 
-        Some(fill(
-            self.official_score,
-            &[&rate, &score.passed, &score.total, &comparability],
-        ))
+        Some(fill(self.official_score, &[&score.share.text(2), &comparability]))
     }
 
     /// Says why the official judge's score is not comparable with published ones.
@@ -313,44 +298,34 @@ impl Texts {
             return Vec::new();
         };
 
-        let rate = |suite: &SuiteScore| format!("{:.2}", suite.rate);
         if suites.len() == 2
             && let Some(base) = suites.get("base")
             && let Some(plus) = suites.get("plus")
         {
             return vec![fill(
                 self.base_and_plus,
-                &[
-                    &rate(base),
-                    &base.passed,
-                    &base.total,
-                    &rate(plus),
-                    &plus.passed,
-                    &plus.total,
-                ],
+                &[&base.share.text(2), &plus.share.text(2)],
             )];
         }
 
         let line = |(name, suite): (&String, &SuiteScore)| {
             let name = report_line(name, MESSAGE_CHARS_MAX);
-            fill(
-                self.named_score,
-                &[&name, &rate(suite), &suite.passed, &suite.total],
-            )
+            fill(self.named_score, &[&name, &suite.share.text(2)])
         };
         let own_scores = suites.iter().filter(|(_, suite)| !suite.by_official_judge);
         own_scores.map(line).collect()
     }
 
-    /// Formats the line that says how many of the `total` samples might fail under the benchmark's own harness. Returns
+    /// Formats the line that says how many samples might fail under the benchmark's own harness. Returns
     /// `None` if there are no such samples.
-    pub fn harness_idioms(&self, idioms: Option<&HarnessIdioms>, total: usize) -> Option<String> {
+    pub fn harness_idioms(&self, idioms: Option<&HarnessIdioms>, pass_at_1: PassRate) -> Option<String> {
         let idioms = idioms.filter(|idioms| idioms.programs > 0)?;
         let listed = report_line(&idioms.listed(), MESSAGE_CHARS_MAX);
-        let rate = format!("{:.2}", idioms.rate_without);
+        let without_verdict = pass_at_1.range.map_or(0, |range| range.without_verdict);
+        let without = PassRate::new(idioms.passed_without, without_verdict, pass_at_1.total);
         Some(fill(
             self.harness_idioms,
-            &[&idioms.programs, &listed, &rate, &idioms.passed_without, &total],
+            &[&idioms.programs, &listed, &without.text(2)],
         ))
     }
 
@@ -448,8 +423,14 @@ impl Texts {
         (heading, all.iter().map(line).collect())
     }
 
-    /// Formats the line for one pass@k value.
-    pub fn pass_at(&self, estimate: &PassAt) -> String {
+    /// Formats the lines with pass@k or its ranges. There are none if each problem has one sample.
+    pub fn pass_at_lines(&self, estimates: &[PassAt], ranges: &[PassAtRange]) -> Vec<String> {
+        let range_line = |one: &PassAtRange| fill(self.pass_at_range, &[&one.k, &one.range.text(1)]);
+        let lines = shown(estimates).map(|estimate| self.pass_at(estimate));
+        lines.chain(shown_ranges(ranges).map(range_line)).collect()
+    }
+
+    fn pass_at(&self, estimate: &PassAt) -> String {
         let rate = format!("{:.1}", estimate.rate);
         let low = format!("{:.1}", estimate.low);
         let high = format!("{:.1}", estimate.high);
@@ -494,7 +475,7 @@ words! {
         workers "  - 生成进程数: {}" "  - Generation slots: {}",
         eval_workers "  - 评估进程数: {}" "  - Evaluation slots: {}",
         figures "结果统计:" "Results:",
-        pass_at_1 "  - Pass@1: {}% ({}/{})" "  - Pass@1: {}% ({}/{})",
+        pass_at_1 "  - Pass@1: {}" "  - Pass@1: {}",
         total_time "  - 总耗时: {} 秒" "  - Total time: {} s",
         generation_time "  - 生成耗时: {} 秒" "  - Generation time: {} s",
         evaluation_time "  - 评估耗时: {} 秒" "  - Evaluation time: {} s",

@@ -179,22 +179,21 @@ pub fn runs_table(runs: &[SeenRun]) -> String {
     table(headings, &rows)
 }
 
-/// Formats Pass@1 for a table. A run that has stopped early has none, because its easiest problems have finished first, and
-/// their rate would pass for its result.
+/// Formats Pass@1 for a table.
 fn listed_pass_at_1(run: &SeenRun) -> String {
-    if run.state.is_at_rest() && run.settled_count() < run.problems_n {
+    if run.has_stopped_without_score() {
         "-".to_owned()
     } else {
         pass_at_1(run)
     }
 }
 
-/// Formats Pass@1 for the problems that have finished so far. A later stage has none.
+/// Formats Pass@1 for the samples that are scored so far. A later stage has none.
 pub fn pass_at_1(run: &SeenRun) -> String {
-    match run.settled_count() {
+    match run.scored_count() {
         _ if run.later_stage().is_some() => "-".to_owned(),
         0 => "-".to_owned(),
-        settled => format!("{:.2}%", percent(run.passed_n as f64, settled as f64)),
+        scored => format!("{:.2}%", percent(run.passed_n as f64, scored as f64)),
     }
 }
 

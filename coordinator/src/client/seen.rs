@@ -45,6 +45,8 @@ pub struct SeenRun {
     pub failed_n: u64,
     /// Problems with an infrastructure error.
     pub errors_n: u64,
+    /// Those of them that count as failed, such as a method's crashes.
+    pub failed_errors_n: u64,
     /// The number of problems whose generation session has ended.
     pub generated_n: u64,
     /// Jobs waiting for a worker.
@@ -204,6 +206,19 @@ impl SeenRun {
             .saturating_add(self.errors_n)
     }
 
+    /// Returns the number of samples that scores count as passed or failed.
+    pub fn scored_count(&self) -> u64 {
+        self.passed_n
+            .saturating_add(self.failed_n)
+            .saturating_add(self.failed_errors_n)
+    }
+
+    /// Whether the run has stopped with samples that have no verdict. It then has no single score. Its easiest problems may
+    /// have finished first, so their rate would mislead.
+    pub fn has_stopped_without_score(&self) -> bool {
+        self.state.is_at_rest() && self.scored_count() < self.problems_n
+    }
+
     /// Returns the number of samples that were generated and have no error.
     pub fn answer_count(&self) -> u64 {
         self.generated_n.saturating_sub(self.errors_n)
@@ -277,6 +292,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             passed_n: status.passed_n,
             failed_n: status.failed_n,
             errors_n: status.errors_n,
+            failed_errors_n: status.failed_errors_n,
             generated_n: status.generated_n,
             jobs_ready_n: status.jobs_ready_n,
             evaluation_jobs_ready_n: status.evaluation_jobs_ready_n,

@@ -6,7 +6,6 @@ mod failed;
 use std::process::ExitCode;
 
 use clap::Args;
-use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_text::run_id::brief;
@@ -51,7 +50,7 @@ pub async fn run(args: &RetryArgs) -> anyhow::Result<ExitCode> {
     }
 
     let id = run.run;
-    let retried = client.retry(id, RetryScope::All).await?;
+    let retried = client.retry(id).await?;
     let output = RetryOutput {
         run: id,
         problems_n: retried,

@@ -13,6 +13,7 @@ use roundhouse_core::views::status::RunState;
 use roundhouse_proto::Role;
 use roundhouse_proto::amounts::{counted, usd};
 use roundhouse_results::sentences::EN;
+use roundhouse_results::statistics::score_range::PassRate;
 use roundhouse_runtime::CoordinatorAccess;
 use roundhouse_runtime::access::CoordinatorArgs;
 use roundhouse_runtime::rpc::RUNS_MAX;
@@ -339,10 +340,7 @@ fn details(run: &SeenRun) -> String {
     row("active", format!("{:.2} s", run.active_ms as f64 / 1_000.0));
     row("problems", problem_counts(run));
     if run.later_stage().is_none() {
-        row(
-            "Pass@1",
-            format!("{} of {} finished", pass_at_1(run), run.settled_count()),
-        );
+        row("Pass@1", score(run));
     }
     row(
         "generated",
@@ -389,6 +387,17 @@ fn details(run: &SeenRun) -> String {
         text += &format!("warning: {}\n", unwritten_text(&run.unwritten));
     }
     text
+}
+
+/// Formats a run's Pass@1 so far, or its range if the run has stopped without one.
+fn score(run: &SeenRun) -> String {
+    let without_verdict = run.problems_n.saturating_sub(run.scored_count()) as usize;
+    if !run.has_stopped_without_score() {
+        return format!("{} of {} finished", pass_at_1(run), run.scored_count());
+    }
+
+    let score = PassRate::new(run.passed_n as usize, without_verdict, run.problems_n as usize);
+    format!("{}, {without_verdict} without a verdict", score.text(2))
 }
 
 fn problem_counts(run: &SeenRun) -> String {
@@ -461,7 +470,7 @@ mod tests {
         let wanted = "\
 RUN       STATE       PRIORITY  DONE  PASS@1  ERRORS  MODEL          DATA SET      OWNER    DIRECTORY
 1b4e28ba  active      0         2/4   50.00%  0       deepseek-chat  CodeContests  an [2Ja  baseline_outputs/run_20260209_153045
-abcdef01  incomplete  0         4/4   50.00%  1       reference      CodeContests  -        baseline_outputs/a/run_20260208_000000
+abcdef01  incomplete  0         4/4   -       1       reference      CodeContests  -        baseline_outputs/a/run_20260208_000000
 00000000  pausing     -7        0/4   -       0       deepseek-chat  CodeContests  -        baseline_outputs/run_20260209_153045
 
 workers: 2 joined, 1 lost; generation 5/8 slots busy, evaluation 1/2 slots busy
@@ -564,7 +573,7 @@ model      deepseek-chat at deepseek
 started    2026-02-09 15:30:45
 active     61.50 s
 problems   4: 1 passed, 1 failed, 0 errors, 2 unfinished
-Pass@1     50.00% of 2 finished
+Pass@1     25.00% – 75.00% (1/4), 2 without a verdict
 generated  3 of 4 samples
 jobs       1 waiting, 2 running
 calls      2 calls in progress with about 81,000 tokens so far

@@ -68,7 +68,7 @@ pub fn nothing_to_do(reason: impl Display) -> ExitCode {
 /// finish, `unfinished` describes its state and why it stopped, and includes a hint for the user.
 pub fn for_run(
     unfinished: Option<(String, Option<String>)>,
-    pass_at_1: f64,
+    pass_at_1: Option<f64>,
     fail_under: Option<f64>,
 ) -> ExitCode {
     if let Some((state, next)) = unfinished {
@@ -80,7 +80,7 @@ pub fn for_run(
     }
 
     if let Some(least) = fail_under
-        && pass_at_1 < least
+        && pass_at_1.is_some_and(|score| score < least)
     {
         notice!("Pass@1 is below {least} %");
         return FAIL_UNDER.into();

@@ -59,8 +59,9 @@ impl ProgressCounts {
             parts.push(fill(words.errors, &[&self.errors]));
         }
 
-        if self.outcomes() > 0 {
-            let pass_at_1 = percent(self.passed as f64, self.outcomes() as f64);
+        let verdicts = self.passed + self.failed;
+        if verdicts > 0 {
+            let pass_at_1 = percent(self.passed as f64, verdicts as f64);
             parts.push(fill(words.score, &[&format!("{pass_at_1:.2}")]));
         }
 

@@ -11,8 +11,8 @@ use roundhouse_results::analysis::saved_figures::RunFigures;
 
 use super::*;
 use roundhouse_results::analysis::figures::CallCost;
-use roundhouse_results::model::scores::JudgeableCounts;
 use roundhouse_results::sentences::ZH;
+use roundhouse_results::statistics::score_range::PassRate;
 use roundhouse_tests::run_fixture::Fixture;
 
 const RUN_DIR: &str = "baseline_outputs/run_20260209_153045";
@@ -282,11 +282,7 @@ fn cost_line_appears_when_prices_are_known() {
 fn judgeable_pass_rate_is_printed_after_overall_rate() {
     let run = Fixture::sample().run;
     let mut figures = RunStatistics::compute(&run);
-    figures.judgeable = Some(JudgeableCounts {
-        total: 65,
-        passed: 34,
-        rate: 100.0 * 34.0 / 65.0,
-    });
+    figures.judgeable = Some(PassRate::new(34, 0, 65));
     for (lang, line) in [
         (ReportLanguage::Zh, "  - 可判题目通过率: 52.3% (34/65)\n"),
         (

@@ -1,4 +1,4 @@
-//! Decides what an experiment does next: start a run, release a baseline, repeat losses, draw a stage, or conclude.
+//! Decides what an experiment does next: start a run, release a baseline, draw a stage, or conclude.
 //!
 //! The outline of the plan and the stored facts enter, and one decision at a time leaves. The driver never prints, and
 //! does not know where the runs take place. It remembers only what it has asked for, and asking again costs nothing. So a
@@ -16,9 +16,6 @@ use self::facts::{MethodHealth, RunOutline, StageOutline, StoredFacts};
 use self::next_stage::WantedStage;
 pub(super) use self::obstacle::Obstacle;
 use crate::plan::ModelCheck;
-
-/// How often one command repeats the samples that the server or the judge has lost.
-pub(super) const REPEATS_MAX: u32 = 3;
 
 /// Drives the runs of one command.
 pub(super) struct Driver {
@@ -64,8 +61,6 @@ pub(super) enum Command {
     DrawStage(WantedStage),
     /// Follow it until there may be room for another run, or until it stops. In that case, call [`Driver::record_end`].
     Follow,
-    /// Ask for its lost samples for the given time, counted from 1, and then follow it. Its crashes stay.
-    RepeatLosses(u32),
     /// Wait a moment, because a baseline is held until this method has finished a sample.
     AwaitSample,
     /// Plan the next stage of this baseline, and then call [`Driver::add_stage`].
@@ -81,8 +76,6 @@ pub(super) enum Command {
 pub(super) enum RunEnd {
     /// The command has nothing more to do for it.
     Settled,
-    /// Some verdicts are missing, and the driver has yet to look for lost samples.
-    Incomplete,
     /// It was skipped, or has failed.
     Abandoned,
 }
@@ -90,13 +83,12 @@ pub(super) enum RunEnd {
 struct DrivenRun {
     outline: RunOutline,
     phase: Phase,
-    repeat_count: u32,
     stage: Option<DrivenStage>,
 }
 
 /// ```text
-/// Waiting ──▶ Running ◀──▶ Stopped
-///    └────────────────────────▲
+/// Waiting ──▶ Running ──▶ Stopped
+///    └───────────────────────▲
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
@@ -143,10 +135,6 @@ impl Driver {
     /// Returns the next decision. Apart from the commands that wait, there are only a few for each run, and the number of
     /// stages is bounded by `TRIES_MAX`.
     pub(super) fn decide(&mut self, facts: &impl StoredFacts) -> Decision {
-        if let Some(decision) = self.repeat_losses(facts) {
-            return decision;
-        }
-
         let start = if self.order == StartOrder::Together || self.running.is_empty() {
             self.start_next(facts)
         } else {
@@ -189,7 +177,6 @@ impl Driver {
         self.growing.push(wanted.baseline);
 
         let run = RunOutline {
-            is_compared: true,
             sources: outline.sources.clone(),
             ..RunOutline::default()
         };
@@ -217,27 +204,6 @@ impl Driver {
         if phase == Phase::Running {
             self.running.push_back(run);
         }
-    }
-
-    /// A run that has stopped early is not repeated, since it has reached its budget or has given up on its server.
-    fn repeat_losses(&mut self, facts: &impl StoredFacts) -> Option<Decision> {
-        let run = self
-            .runs
-            .iter()
-            .position(|run| run.phase == Phase::Stopped(RunEnd::Incomplete))?;
-        let count = self.runs[run].repeat_count.max(facts.repeat_count(run)) + 1;
-
-        let has_losses = || matches!(facts.results(run), Ok(Some(results)) if results.has_lost_samples());
-        if !self.runs[run].outline.is_compared || count > REPEATS_MAX || !has_losses() {
-            self.record_end(run, RunEnd::Settled);
-            return None;
-        }
-
-        self.runs[run].repeat_count = count;
-        // It keeps its turn.
-        self.runs[run].phase = Phase::Running;
-        self.running.push_front(run);
-        Some(Decision::Perform(run, Command::RepeatLosses(count)))
     }
 
     /// Takes the first waiting run that need not wait any longer.
@@ -398,7 +364,6 @@ impl DrivenRun {
         Self {
             outline,
             phase: Phase::Waiting,
-            repeat_count: 0,
             stage,
         }
     }

@@ -5,8 +5,6 @@ pub(super) mod back_end;
 pub(super) mod bill;
 pub(super) mod ending;
 
-use std::process::ExitCode;
-
 use anyhow::Context as _;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::run_data::RunData;
@@ -17,7 +15,6 @@ use super::driver::facts::{RunStatus, StageOutline, StoredFacts};
 use super::driver::next_stage::WantedStage;
 use super::driver::{Command, Decision, Driver, Obstacle, RunEnd};
 use super::tally::Tally;
-use crate::console::exit_code::INCOMPLETE;
 use crate::console::messages;
 use crate::console::signals::exit_on_unawaited_signal;
 use crate::console::verbosity;
@@ -130,13 +127,8 @@ impl<B: BackEnd> Experiment<'_, B> {
                     self.turns.announce(run, &self.plan.runs[run].step.run.name);
                 }
                 if let Some(code) = self.back_end.follow(&self.plan.runs[run])? {
-                    self.record_end(driver, run, code);
-                }
-            }
-            Command::RepeatLosses(count) => {
-                announcing::repeat(count);
-                if let Some(code) = self.back_end.repeat_losses(&self.plan.runs[run])? {
-                    self.record_end(driver, run, code);
+                    driver.record_end(run, RunEnd::Settled);
+                    self.tally.add(run, code);
                 }
             }
             Command::AwaitSample => self.back_end.await_sample(&self.plan.runs[run])?,
@@ -153,16 +145,6 @@ impl<B: BackEnd> Experiment<'_, B> {
             Command::Skip(obstacle) => self.skip(run, obstacle)?,
         }
         Ok(())
-    }
-
-    fn record_end(&mut self, driver: &mut Driver, run: usize, code: ExitCode) {
-        let end = if code == INCOMPLETE.into() {
-            RunEnd::Incomplete
-        } else {
-            RunEnd::Settled
-        };
-        driver.record_end(run, end);
-        self.tally.add(run, code);
     }
 
     /// Reports a run's error. One unreachable model must not keep the others from running.

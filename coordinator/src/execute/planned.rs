@@ -82,7 +82,6 @@ impl<Place: Clone, Setup> CommandPlan<Place, Setup> {
         RunOutline {
             after: (0..index).filter(is_awaited).collect(),
             is_external: step.run.method.is_some(),
-            is_compared: request.baseline.is_some(),
             sources: self.sources_among(index, step),
             methods,
             growth,

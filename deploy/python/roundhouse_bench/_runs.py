@@ -37,7 +37,7 @@ class Run:
 
     @property
     def finished(self) -> bool:
-        """Whether every sample has a verdict. Otherwise the score is a lower bound."""
+        """Whether every sample has a verdict. Otherwise the score may be only a range."""
         return all(result.get("outcome") not in ("open", "error") for result in self.results)
 
     @property

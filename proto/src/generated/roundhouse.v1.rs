@@ -161,7 +161,7 @@ pub struct ModelNames {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Notice {
     /// The kind of the message, with its figures.
-    #[prost(oneof = "notice::Kind", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "notice::Kind", tags = "1, 2, 3, 4, 10")]
     pub kind: ::core::option::Option<notice::Kind>,
 }
 /// Nested message and enum types in `Notice`.
@@ -181,6 +181,9 @@ pub mod notice {
         /// What the whole run will take.
         #[prost(message, tag = "4")]
         Estimate(super::RunEstimate),
+        /// The run repeats its lost samples for this time, counted from 1.
+        #[prost(uint32, tag = "10")]
+        LossesRepeated(u32),
     }
 }
 /// What a whole run will take, judging by its first samples.
@@ -2978,6 +2981,9 @@ pub struct RunStatus {
     /// Problems that ended with an infrastructure error.
     #[prost(uint64, tag = "8")]
     pub errors_n: u64,
+    /// Those of them that count as failed: the method has crashed or timed out, or the prompt is always rejected.
+    #[prost(uint64, tag = "150")]
+    pub failed_errors_n: u64,
     /// Problems whose session is settled.
     #[prost(uint64, tag = "9")]
     pub generated_n: u64,
@@ -3369,9 +3375,6 @@ pub struct RetryRequest {
     /// The run id, 16 bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub run: ::prost::bytes::Bytes,
-    /// Whether the samples on which an external method has crashed or timed out keep their errors.
-    #[prost(bool, tag = "2")]
-    pub keeps_crashes: bool,
 }
 /// Confirms that problems were requeued.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

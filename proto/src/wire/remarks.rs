@@ -100,6 +100,7 @@ impl From<Notice> for v1::Notice {
                 dollars,
                 minutes_left,
             }),
+            Notice::LossesRepeated { count } => Kind::LossesRepeated(count),
             Notice::Other(text) => Kind::Other(cut(text)),
         };
         Self { kind: Some(kind) }
@@ -114,6 +115,7 @@ impl TryFrom<v1::Notice> for Notice {
         Ok(match wire.kind.ok_or_else(|| fields.missing("kind"))? {
             Kind::Remark(remark) => Self::Remark(fields.part("remark", remark)?),
             Kind::BudgetHoldsCalls(_) => Self::BudgetHoldsCalls,
+            Kind::LossesRepeated(count) => Self::LossesRepeated { count },
             Kind::Estimate(estimate) => Self::Estimate {
                 basis: estimate.basis,
                 total: estimate.total,

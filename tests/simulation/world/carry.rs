@@ -52,7 +52,6 @@ impl World {
             }
             Event::Submitted { .. }
             | Event::RetryRequested { .. }
-            | Event::LossRetryRequested { .. }
             | Event::CancelRequested { .. }
             | Event::DeleteRequested { .. }
             | Event::StopRequested { .. }

@@ -22,7 +22,7 @@ impl World {
     pub(super) fn check_batch(&mut self, effects: &Effects) {
         for command in &effects.commands {
             match command {
-                Command::Send { link, msg } => self.check_message(*link, msg),
+                Command::Send { link, msg } => self.check_message(*link, msg, &effects.writes),
                 Command::Close { .. } | Command::ForgetRun { .. } => {}
                 Command::WriteFiles(files) => {
                     let pending = files.pending();
@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    fn check_message(&mut self, link: LinkId, msg: &CoordMsg) {
+    fn check_message(&mut self, link: LinkId, msg: &CoordMsg, batch: &[StoreWrite]) {
         match msg {
             CoordMsg::Jobs(grants) => {
                 for grant in grants {
@@ -69,7 +69,7 @@ impl World {
                     self.check_grant(link, grant);
                 }
             }
-            CoordMsg::Ack { lease, seq: 0 } => self.check_result_is_stored(*lease),
+            CoordMsg::Ack { lease, seq: 0 } => self.check_result_is_stored(*lease, batch),
             CoordMsg::Ack { lease, seq } => self.check_event_is_stored(*lease, *seq),
             CoordMsg::TestReport { lease, round, report } => self.check_report(*lease, *round, report),
             CoordMsg::Adopt { old, new } => {
@@ -196,7 +196,7 @@ impl World {
             .collect()
     }
 
-    fn check_result_is_stored(&self, lease: LeaseId) {
+    fn check_result_is_stored(&self, lease: LeaseId, batch: &[StoreWrite]) {
         let job = self
             .ledger
             .job_of(lease)
@@ -224,7 +224,11 @@ impl World {
                 stored == Some(&StoredState::Settled(outcome))
             }
             JobResult::Failed { failure, .. } if !failure.is_transient() => {
-                stored == Some(&StoredState::Settled(JobOutcome::Error(failure.clone())))
+                // If the run repeats its losses, a later write of the same batch has reopened the job.
+                let failed = StoredState::Settled(JobOutcome::Error(failure.clone()));
+                batch.iter().any(|write| {
+                    matches!(write, StoreWrite::Job(record) if record.job == job && record.state == failed)
+                })
             }
             JobResult::Evaluated { .. } | JobResult::Failed { .. } => self.disk.lease_of(&job) != Some(lease),
         };

@@ -24,8 +24,6 @@ pub struct ComparedRun {
 pub struct RunOutline {
     /// Whether its method is the user's own.
     pub is_external: bool,
-    /// Whether it is one side of a comparison.
-    pub is_compared: bool,
     /// The earlier runs of the command from which it takes samples.
     pub sources: Vec<usize>,
     /// The earlier runs that have to stop before it starts, such as those whose replies it gets.

@@ -31,7 +31,7 @@ pub enum ComparisonEvent {
         number: usize,
         description: String,
     },
-    /// The lost samples of a run were requested again. `count` begins at 1.
+    /// The lost samples of a run were requested again. Only the drivers of releases up to 0.9 did that.
     LossesRepeated { run: RunId, count: u32 },
     /// A step had a message for the user. The text includes its label.
     Reported { text: String },
@@ -84,7 +84,7 @@ impl From<StopReason> for Omission {
             StopReason::Renewed => "to follow the new comparison, repeat the command without `--new`",
         };
         Self::new(
-            format!("the comparison gets no further stages or repeats, because {reason}"),
+            format!("the comparison gets no further stages, because {reason}"),
             OmissionRemedy::Hint(hint.to_owned()),
         )
     }

@@ -6,6 +6,7 @@
 mod calls;
 mod copies;
 mod estimate;
+mod failed_errors;
 mod in_flight;
 mod interim;
 pub(crate) mod lengths;
@@ -47,7 +48,7 @@ use crate::record::{
 };
 use crate::run::{ModelAt, RunSpec, stored};
 use crate::runs::edits::MethodEdits;
-use crate::runs::retry_scope::RetryScope;
+use crate::runs::losses::RetryScope;
 use crate::runs::sources::CopyStage;
 use crate::views::status::StallReason;
 use crate::workers::fleet::FleetCapacity;

@@ -1,6 +1,6 @@
 //! Settling: records the final outcome of a job, and applies its effects to the session, the problem and the run.
 //!
-//! A settled job changes only if the user retries the run. Failures that another attempt might fix are handled by
+//! A settled job changes only if the run repeats its losses, or the user retries it. Failures that another attempt might fix are handled by
 //! [`crate::leases::take_back`] instead.
 
 use roundhouse_proto::link::{CoordMsg, JobResult};
@@ -120,6 +120,7 @@ impl Coordinator {
         {
             effects.notify(id.run, ProgressEvent::Judged { index });
         }
+        self.repeat_losses(id.run, now, effects);
         self.after_settling(id.run, now, effects);
     }
 

@@ -315,6 +315,7 @@ impl Coordinator {
         run.copy_stage = CopyStage::Unexamined;
         self.write_all_files(id, effects);
         self.update_readiness(id);
+        self.repeat_losses(id, now, effects);
         self.after_settling(id, now, effects);
     }
 }

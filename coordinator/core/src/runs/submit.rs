@@ -10,8 +10,8 @@ use crate::effects::{Command, Effects, ProgressEvent};
 use crate::owner::Owner;
 use crate::record::{PendingFile, RunRecord, StoreWrite};
 use crate::run::{PRIORITY_MAX, RunSpec};
+use crate::runs::losses::{LossRepeats, RetryScope};
 use crate::runs::pipeline::{Run, RunMode};
-use crate::runs::retry_scope::RetryScope;
 
 impl Coordinator {
     pub(crate) fn submitted(
@@ -37,6 +37,7 @@ impl Coordinator {
             source: self.source_for(&spec),
             shared_budget: None,
             needs_budget: false,
+            loss_repeats: LossRepeats::default(),
             repeated_unix_us: None,
             comparisons: None,
             library_lists: Vec::new(),
@@ -80,35 +81,49 @@ impl Coordinator {
         self.after_settling(id, now, effects);
     }
 
-    pub(crate) fn retry_requested(
+    pub(crate) fn retry_requested(&mut self, now: EventTime, id: RunId, effects: &mut Effects) {
+        let Some(run) = self.runs.get_mut(&id).filter(|run| run.unloaded().is_none()) else {
+            return;
+        };
+        run.mode = RunMode::Running;
+
+        if self.reopen_errors(now, id, RetryScope::All, effects) {
+            self.after_settling(id, now, effects);
+        }
+    }
+
+    /// Reopens a cancelled run, and the jobs whose errors are in `scope`. Returns whether anything has changed.
+    pub(crate) fn reopen_errors(
         &mut self,
         now: EventTime,
         id: RunId,
         scope: RetryScope,
         effects: &mut Effects,
-    ) {
+    ) -> bool {
         let holds_session = self.holds_session(id);
-        let Some(run) = self.runs.get_mut(&id).filter(|run| run.unloaded().is_none()) else {
-            return;
+        let Some(run) = self.runs.get_mut(&id) else {
+            return false;
         };
 
-        run.mode = RunMode::Running;
         let reopened = run.reopen(now, scope, holds_session);
         let sessions = reopened.jobs.iter().filter(|job| job.kind == JobKind::Generate);
         run.outages.forget(sessions.map(|job| job.problem));
         if !reopened.is_changed {
-            return;
+            return false;
         }
 
         for job in reopened.jobs.iter().filter_map(|id| run.job(id)) {
             effects.write(StoreWrite::Job(job.record()));
         }
-        run.generation_end_reported = run.generation_is_over();
-        run.verdicts_reported = false;
+        if scope == RetryScope::All {
+            run.generation_end_reported = run.generation_is_over();
+            run.verdicts_reported = false;
+            run.record.loss_repeats = LossRepeats::default();
+        }
         effects.write(StoreWrite::Run(run.record.clone()));
 
         self.update_readiness(id);
-        self.after_settling(id, now, effects);
+        true
     }
 
     pub(crate) fn stop_requested(&mut self, id: RunId, effects: &mut Effects) {

@@ -14,7 +14,7 @@ use strum::IntoStaticStr;
 use crate::leases::history::LostCalls;
 use crate::limits::pricing::{BudgetUnit, Money};
 use crate::owner::Owner;
-use crate::record::UserPause;
+use crate::record::{LossRepeats, UserPause};
 use crate::run::RunSpec;
 use crate::views::summary::ProblemOutcome;
 
@@ -321,6 +321,8 @@ pub struct RunView {
     pub longest_cut_ms: Option<u64>,
     /// Whether the run has reported that its budget holds calls back. It is `false` once the run is over.
     pub budget_hold_reported: bool,
+    /// How often the run has repeated its lost samples.
+    pub loss_repeats: LossRepeats,
     /// The number of samples. `spec` lacks them if the run has finished and is not loaded.
     pub problem_count: usize,
     /// Problems whose program passed every case.
@@ -329,6 +331,8 @@ pub struct RunView {
     pub failed_count: u32,
     /// Problems that ended with an infrastructure error.
     pub error_count: u32,
+    /// Those of them that count as failed. See [`crate::views::summary::ProblemSummary::counts_as_failed`].
+    pub failed_error_count: u32,
     /// The number of problems whose session has ended.
     pub generated_count: u32,
     pub ready_job_count: u32,

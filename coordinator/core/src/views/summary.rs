@@ -51,6 +51,9 @@ impl ProblemOutcome {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProblemSummary {
     pub outcome: ProblemOutcome,
+    /// Whether the outcome is an error that counts as a failure: the method has crashed or timed out, or the prompt is
+    /// always rejected. Only a [`RunSummary`] has this.
+    pub counts_as_failed: bool,
     /// The session's events, ordered by sequence number.
     pub events: Vec<SessionEvent>,
     /// The worker that delivered each model answer in `events`, if known.
@@ -90,6 +93,11 @@ pub struct SampleWorkers {
 }
 
 impl ProblemSummary {
+    /// Whether scores count the sample as passed or failed. Otherwise, it widens their ranges.
+    pub fn is_scored(&self) -> bool {
+        self.outcome.has_verdict() || self.counts_as_failed
+    }
+
     /// Returns the events that depend on their host, each with the name of its worker if that is known.
     pub fn host_events(&self) -> impl Iterator<Item = (&SessionEvent, Option<&str>)> {
         let names = self.senders.iter().map(Option::as_deref);

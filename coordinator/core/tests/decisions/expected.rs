@@ -245,6 +245,7 @@ pub(crate) fn run_record(spec: &RunSpec) -> RunRecord {
         source: None,
         shared_budget: None,
         needs_budget: false,
+        loss_repeats: Default::default(),
         repeated_unix_us: None,
         comparisons: None,
         library_lists: Vec::new(),

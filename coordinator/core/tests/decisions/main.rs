@@ -26,6 +26,7 @@ mod judging;
 mod leases;
 mod long_answers;
 mod long_calls;
+mod losses;
 mod lost_calls;
 mod outages;
 mod owners;

@@ -63,27 +63,6 @@ fn retry_reopens_only_jobs_with_errors() {
 }
 
 #[test]
-fn only_the_users_retry_reopens_crashes() {
-    let mut bench = TestBench::serving(&spec(3, |_| {}), 3, 0);
-    let crash =
-        failed_with(failure(FailureClass::Job, "the method `mine` ended with exit code 1").into_crash(None));
-    let timeout = failed_with(
-        failure(FailureClass::Job, "the method `mine` did not end within 600 s").into_crash(None),
-    );
-    let loss = failed(FailureClass::Model, "the model is gone");
-    for (problem, failure) in (1..).zip([crash, timeout, loss]) {
-        bench.on(result(1, generate(problem), lease(problem.into()), failure));
-    }
-    bench.on(credit(1, Role::Gen, 3));
-
-    let effects = bench.on(Event::LossRetryRequested { run: run() });
-    assert_eq!(granted(&effects, 1), [generate(3)]);
-
-    let effects = bench.on(Event::RetryRequested { run: run() });
-    assert_eq!(granted(&effects, 1), [generate(1), generate(2)]);
-}
-
-#[test]
 fn retried_staged_run_finishes_sessions_before_evaluating() {
     let (_, mut bench) = run_with_errors(true);
     bench.on(credit(1, Role::Gen, 3));

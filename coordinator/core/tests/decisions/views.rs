@@ -40,6 +40,8 @@ fn new_run_has_all_sessions_queued() {
         lost: LostCalls::default(),
         broken: LostCalls::default(),
         budget_hold_reported: false,
+        loss_repeats: Default::default(),
+        failed_error_count: 0,
         in_progress: CallsInProgress::default(),
         cost: None,
         unaccounted_call_count: 0,

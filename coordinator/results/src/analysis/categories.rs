@@ -4,14 +4,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use jiff::civil::Date;
-use roundhouse_core::views::summary::RunSummary;
+use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
 use roundhouse_proto::run::category::ProblemCategory;
-use roundhouse_text::number::percent;
 
 use crate::model::run_data::SampleTableRow;
 use crate::model::scores::CategoryScore;
 use crate::model::summary::SampleOutcome;
 use crate::statistics::pass_at::{PassAt, estimate_pass_at_1};
+use crate::statistics::score_range::PassRate;
 
 /// The difficulty names used by APPS, LiveCodeBench and CodeContests, easiest first.
 const NAMED: [&str; 8] = [
@@ -48,33 +48,42 @@ fn rank(difficulty: &str) -> (usize, u64) {
     (named.unwrap_or(usize::MAX), number.unwrap_or(u64::MAX))
 }
 
-/// Scores a run of contest packages by split and difficulty. As in its Pass@1, a sample without a verdict has failed.
+/// Scores a run of contest packages by split and difficulty.
 pub(super) fn category_scores(run: &RunSummary) -> Vec<CategoryScore> {
     if run.spec.data_set.benchmark.packages.is_none() {
         return Vec::new();
     }
 
-    let mut groups = BTreeMap::<CategoryKey, Vec<bool>>::new();
+    let mut groups = BTreeMap::<CategoryKey, Vec<&ProblemSummary>>::new();
     for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
         for key in CategoryKey::all_for(run.spec.category_of(spec)) {
-            groups.entry(key).or_default().push(problem.outcome.is_pass());
+            groups.entry(key).or_default().push(problem);
         }
     }
 
     let mut scores = Vec::new();
     for (CategoryKey { split, difficulty }, samples) in groups {
-        let passed = samples.iter().filter(|is_pass| **is_pass).count();
-        let total = samples.len();
         scores.push(CategoryScore {
             split,
             difficulty,
-            passed,
-            total,
-            rate: percent(passed as f64, total as f64),
+            share: pass_rate(samples),
         });
     }
     scores.sort_by_cached_key(|score| (score.split.clone(), score.difficulty.as_deref().map(rank)));
     scores
+}
+
+/// Returns the share of `samples` that have passed.
+pub(super) fn pass_rate<'p>(samples: impl IntoIterator<Item = &'p ProblemSummary>) -> PassRate {
+    let mut passed = 0;
+    let mut without_verdict = 0;
+    let mut total = 0;
+    for sample in samples {
+        passed += usize::from(sample.outcome.is_pass());
+        without_verdict += usize::from(!sample.is_scored());
+        total += 1;
+    }
+    PassRate::new(passed, without_verdict, total)
 }
 
 /// The problems that a [`CategoryScore`] covers.
@@ -151,6 +160,6 @@ pub(crate) fn by_month(rows: &[SampleTableRow]) -> Vec<(f64, PassAt)> {
 
 /// Returns Pass@1 of the samples that have a verdict.
 pub(crate) fn score(rows: &[&SampleTableRow]) -> Option<PassAt> {
-    let judged = rows.iter().filter(|row| row.result.has_verdict());
+    let judged = rows.iter().filter(|row| row.is_scored());
     estimate_pass_at_1(judged.map(|row| (row.problem(), row.result == SampleOutcome::Passed)))
 }

@@ -6,18 +6,16 @@ use roundhouse_core::record::LostCalls;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
 use roundhouse_proto::{Audit, SessionEvent, Usage};
-use roundhouse_text::number::{percent, ratio};
+use roundhouse_text::number::ratio;
 
 use crate::files::ledger::{self, PaidTotals};
 use crate::model::answered_by::AnsweringModel;
 use crate::model::caveat::Caveat;
 use crate::model::failures::FailureSummary;
-use crate::model::scores::{
-    CategoryScore, HarnessIdioms, JudgeableCounts, MeanPoints, RoundStatistics, SuiteScores,
-};
+use crate::model::scores::{CategoryScore, HarnessIdioms, MeanPoints, RoundStatistics, SuiteScores};
 use crate::model::summary::RepeatedCalls;
-use crate::statistics::pass_at::{PassAt, SampleCounts, estimate_each_k, shown};
-use crate::statistics::score_range::ScoreRange;
+use crate::statistics::pass_at::{PassAt, PassAtRange, SampleCounts, estimate_each_k};
+use crate::statistics::score_range::{PassRate, PercentRange};
 
 /// A run's statistics.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,6 +36,8 @@ pub struct RunStatistics {
     pub percent_after_failures: Option<f64>,
     /// The mean share of the points, if some problem has points.
     pub points: Option<MeanPoints>,
+    /// Takes the place of `points` while some samples have no verdict.
+    pub points_range: Option<PercentRange>,
     /// Why the samples failed.
     pub failures: FailureSummary,
     /// The caveats, together with the minor findings.
@@ -46,13 +46,17 @@ pub struct RunStatistics {
     pub answered_by: Vec<AnsweringModel>,
     /// pass@k for each k, starting at 1.
     pub pass_at: Vec<PassAt>,
-    /// Problems without a verdict because of an infrastructure error.
+    /// Takes the place of `pass_at` while some samples have no verdict.
+    pub pass_at_range: Vec<PassAtRange>,
+    /// Problems that ended with an error.
     pub errors: usize,
+    /// The number of samples that are unfinished or lost.
+    pub without_verdict: usize,
     /// Problems that have not finished.
     pub open: usize,
     /// Counts for the problems that can be judged. `None` if there is no quarantine file and every problem can be
     /// judged.
-    pub judgeable: Option<JudgeableCounts>,
+    pub judgeable: Option<PassRate>,
     /// The benchmark's named scores.
     pub suites: Option<SuiteScores>,
     /// The scores of contest packages by split and difficulty.
@@ -113,6 +117,13 @@ impl RunStatistics {
             RoundStatistics::compute(run)
         };
 
+        let without_verdict = run.problems.iter().filter(|problem| !problem.is_scored()).count();
+        let (pass_at, pass_at_range) = if without_verdict == 0 {
+            (pass_at(run, |problem| problem.outcome.is_pass()), Vec::new())
+        } else {
+            (Vec::new(), pass_at_range(run))
+        };
+
         Self {
             is_unjudged: run.is_unjudged,
             is_later_stage: run.spec.stage.is_some(),
@@ -121,14 +132,17 @@ impl RunStatistics {
             problems: run.spec.problem_count(),
             problems_joined: problems_joined(&run.spec),
             points: None,
+            points_range: None,
             percent_after_failures: None,
             failures: FailureSummary::default(),
             findings: Vec::new(),
             answered_by: super::answered_by::for_run(run),
-            pass_at: pass_at(run),
+            pass_at,
+            pass_at_range,
+            without_verdict,
             errors: count(|outcome| matches!(outcome, ProblemOutcome::Error(_))),
             open: count(|outcome| matches!(outcome, ProblemOutcome::Open)),
-            judgeable: JudgeableCounts::count(run),
+            judgeable: judgeable_rate(run),
             suites: None,
             by_category: super::categories::category_scores(run),
             harness_idioms: None,
@@ -147,24 +161,14 @@ impl RunStatistics {
         }
     }
 
-    /// Returns the percentage of samples that passed, or 0 if there are no samples.
-    pub fn pass_at_1(&self) -> f64 {
-        percent(self.passed as f64, self.total as f64)
+    /// Returns Pass@1, or its range.
+    pub fn pass_at_1(&self) -> PassRate {
+        PassRate::new(self.passed, self.without_verdict, self.total)
     }
 
     /// Whether the run has stopped before any of its samples had ended.
     pub fn has_finished_nothing(&self) -> bool {
         self.open > 0 && self.open == self.total && !self.is_unjudged
-    }
-
-    /// Returns the possible range of the final score, or `None` if every sample has a verdict.
-    pub fn score_range(&self) -> Option<ScoreRange> {
-        ScoreRange::compute(self.passed, self.errors + self.open, self.total)
-    }
-
-    /// Returns the pass@k values that reports print. There are none if each problem has one sample.
-    pub fn pass_at_shown(&self) -> impl Iterator<Item = &PassAt> {
-        shown(&self.pass_at)
     }
 
     /// Returns the price in dollars per million tokens, or `None` if it cannot be derived from the cost. The price is
@@ -207,27 +211,18 @@ fn problems_joined(run: &RunSpec) -> usize {
     rows.len()
 }
 
-impl JudgeableCounts {
-    /// Counts the judgeable problems. Returns `None` if the run has no quarantine file and all its problems can be
-    /// judged.
-    fn count(run: &RunSummary) -> Option<Self> {
-        let quarantined = run.spec.not_judgeable();
-        if run.spec.quarantine.is_none() && quarantined.is_empty() {
-            return None;
-        }
-
-        let judgeable = run
-            .spec
-            .problems
-            .iter()
-            .zip(&run.problems)
-            .filter(|(spec, _)| !quarantined.contains_key(&spec.position));
-        let total = judgeable.clone().count();
-        let passed = judgeable.filter(|(_, problem)| problem.outcome.is_pass()).count();
-
-        let rate = percent(passed as f64, total as f64);
-        Some(Self { total, passed, rate })
+/// Scores the judgeable problems. Returns `None` if the run has no quarantine file and all its problems can be judged.
+fn judgeable_rate(run: &RunSummary) -> Option<PassRate> {
+    let quarantined = run.spec.not_judgeable();
+    if run.spec.quarantine.is_none() && quarantined.is_empty() {
+        return None;
     }
+
+    let samples = run.spec.problems.iter().zip(&run.problems);
+    let judgeable = samples.filter(|(spec, _)| !quarantined.contains_key(&spec.position));
+    Some(super::categories::pass_rate(
+        judgeable.map(|(_, problem)| problem),
+    ))
 }
 
 /// Durations in hundredths of a second, which is the precision used in reports. Evaluation time is defined as the total
@@ -374,22 +369,32 @@ impl CallCost {
     }
 }
 
-/// Returns a run's pass@k for every k up to the smallest number of samples per problem. Samples that are unfinished or
-/// ended with an infrastructure error are excluded.
-pub fn pass_at(run: &RunSummary) -> Vec<PassAt> {
+/// Returns a run's pass@k for every k up to the smallest number of samples per problem.
+fn pass_at(run: &RunSummary, passes: fn(&ProblemSummary) -> bool) -> Vec<PassAt> {
     let mut problems = BTreeMap::<u32, SampleCounts>::new();
     for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
-        if !problem.outcome.has_verdict() {
-            continue;
-        }
-
         let samples = problems.entry(run.spec.data_set.row_of(spec)).or_default();
         samples.judged += 1;
-        samples.passed += u32::from(problem.outcome.is_pass());
+        samples.passed += u32::from(passes(problem));
     }
 
     let counts: Vec<SampleCounts> = problems.into_values().collect();
     estimate_each_k(&counts)
+}
+
+fn pass_at_range(run: &RunSummary) -> Vec<PassAtRange> {
+    let at_worst = pass_at(run, |problem| problem.outcome.is_pass());
+    let at_best = pass_at(run, |problem| problem.outcome.is_pass() || !problem.is_scored());
+
+    let ends = at_worst.iter().zip(at_best);
+    ends.map(|(worst, best)| PassAtRange {
+        k: worst.k,
+        range: PercentRange {
+            low: worst.rate,
+            high: best.rate,
+        },
+    })
+    .collect()
 }
 
 #[cfg(test)]

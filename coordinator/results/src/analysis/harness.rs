@@ -94,7 +94,9 @@ impl HarnessIdioms {
             }
         }
 
-        count.rate_without = percent(count.passed_without as f64, run.problems.len() as f64);
+        let has_all_verdicts = run.problems.iter().all(ProblemSummary::is_scored);
+        let rate = percent(count.passed_without as f64, run.problems.len() as f64);
+        count.rate_without = has_all_verdicts.then_some(rate);
         Ok(Some(count))
     }
 }
@@ -312,12 +314,15 @@ mod tests {
     fn report_counts_passing_programs_with_incompatible_idioms() {
         for (lang, total_time) in [(ReportLanguage::Zh, "总耗时"), (ReportLanguage::En, "Total time")] {
             let (key, report) = files("livecodebench jsonl", None, lang);
-            let expected = json!({"programs": 1, "by_idiom": {"unjoined_thread": 1}, "passed_without": 0, "rate_without": 0.0});
+            let expected = json!({"programs": 1, "by_idiom": {"unjoined_thread": 1}, "passed_without": 0, "rate_without": null});
             assert_eq!(key, expected);
             let line = report
                 .lines()
                 .find(|line| line.contains(": 1 (unjoined_thread: 1)"));
-            assert!(line.is_some_and(|line| line.ends_with("0.00% (0/6)")), "{report}");
+            assert!(
+                line.is_some_and(|line| line.ends_with("0.00% – 33.33% (0/6)")),
+                "{report}"
+            );
             assert_eq!(
                 ["Pass@1", total_time].map(|text| report.matches(text).count()),
                 [1, 1]

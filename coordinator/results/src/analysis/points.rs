@@ -12,6 +12,7 @@ use crate::model::run_data::{RunData, SampleTableRow};
 use crate::model::scores::MeanPoints;
 use crate::statistics::paired::{bootstrap_interval, mean};
 use crate::statistics::pass_at::PassAt;
+use crate::statistics::score_range::PercentRange;
 
 /// Two runs' mean shares of the points on their common problems, in percent.
 #[derive(Debug, Serialize)]
@@ -26,7 +27,8 @@ pub(crate) struct PointsComparison {
 /// Collects the shares of a run's samples, by problem.
 #[derive(Default)]
 pub(super) struct PointsTally {
-    shares: BTreeMap<u32, Vec<f64>>,
+    /// `None` stands for a sample without a verdict.
+    shares: BTreeMap<u32, Vec<Option<f64>>>,
     has_points: bool,
 }
 
@@ -59,7 +61,6 @@ pub(super) fn share_of(
 }
 
 impl PointsTally {
-    /// Adds a sample. One without a verdict counts as 0, as it does for Pass@1.
     pub(super) fn add(
         &mut self,
         run: &RunSpec,
@@ -68,21 +69,48 @@ impl PointsTally {
         report: Option<&EvaluationReport>,
     ) {
         self.has_points |= spec.points_max.is_some();
+        let share = problem.is_scored().then(|| share_of(spec, problem, report));
         self.shares
             .entry(run.data_set.row_of(spec))
             .or_default()
-            .push(share_of(spec, problem, report));
+            .push(share);
     }
 
+    /// Returns the mean, if some problem has points and all samples have verdicts.
     pub(super) fn mean(&self) -> Option<MeanPoints> {
-        if !self.has_points {
+        if !self.has_points || self.lacks_verdicts() {
             return None;
         }
 
-        let shares: Vec<f64> = self.shares.values().map(|samples| mean(samples)).collect();
         let sample_count: usize = self.shares.values().map(Vec::len).sum();
+        let shares = self.problem_shares(0.0);
         let PassAt { rate, low, high, .. } = PassAt::from_chances(1, &shares, sample_count as f64);
         Some(MeanPoints { rate, low, high })
+    }
+
+    /// Returns the range of the mean, if some problem has points and some sample lacks a verdict.
+    pub(super) fn range(&self) -> Option<PercentRange> {
+        if !self.has_points || !self.lacks_verdicts() {
+            return None;
+        }
+
+        Some(PercentRange {
+            low: 100.0 * mean(&self.problem_shares(0.0)),
+            high: 100.0 * mean(&self.problem_shares(1.0)),
+        })
+    }
+
+    fn lacks_verdicts(&self) -> bool {
+        self.shares.values().flatten().any(Option::is_none)
+    }
+
+    /// Returns the mean share of each problem. A sample without a verdict gets the share `assumed`.
+    fn problem_shares(&self, assumed: f64) -> Vec<f64> {
+        let problem_share = |samples: &Vec<Option<f64>>| {
+            let shares: Vec<f64> = samples.iter().map(|share| share.unwrap_or(assumed)).collect();
+            mean(&shares)
+        };
+        self.shares.values().map(problem_share).collect()
     }
 }
 
@@ -118,7 +146,7 @@ impl PointsComparison {
 /// Returns the scores of each problem's judged samples, in percent.
 fn scores_by_problem(run: &RunData, id: fn(&SampleTableRow) -> &str) -> BTreeMap<&str, Vec<f64>> {
     let mut scores = BTreeMap::<&str, Vec<f64>>::new();
-    for row in run.rows.iter().filter(|row| row.result.has_verdict()) {
+    for row in run.rows.iter().filter(|row| row.is_scored()) {
         scores.entry(id(row)).or_default().push(100.0 * row.score());
     }
     scores

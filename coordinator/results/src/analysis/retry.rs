@@ -23,7 +23,7 @@ impl JudgedSamples {
         report: Option<&EvaluationReport>,
         blobs: &dyn BlobReader,
     ) {
-        if !problem.outcome.has_verdict() || has_unjudged_examples(run, spec, problem) {
+        if !problem.is_scored() || has_unjudged_examples(run, spec, problem) {
             return;
         }
 
@@ -47,10 +47,7 @@ pub(crate) fn passed_public(
     problem: &ProblemSummary,
     report: Option<&EvaluationReport>,
 ) -> Option<bool> {
-    if !problem.outcome.has_verdict()
-        || !has_public_tests(run, spec)
-        || has_unjudged_examples(run, spec, problem)
-    {
+    if !problem.is_scored() || !has_public_tests(run, spec) || has_unjudged_examples(run, spec, problem) {
         return None;
     }
     let Some(report) = report else {

@@ -65,7 +65,7 @@ fn shares_of(
     round_count: usize,
     blobs: &dyn BlobReader,
 ) -> Result<SampleShares, ReportError> {
-    let without_program = problem.outcome.has_verdict().then_some(0.0);
+    let without_program = problem.is_scored().then_some(0.0);
     let mut shares = vec![without_program; round_count];
 
     for round in &problem.rounds {

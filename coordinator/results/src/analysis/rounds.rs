@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::views::summary::{ProblemSummary, RoundOutcome, RoundSummary, RunSummary};
 use roundhouse_proto::{ProblemSpec, SessionEvent, Speaker};
-use roundhouse_text::number::percent;
 
 use super::round_points;
 use crate::files::blobs::BlobReader;
@@ -16,6 +15,7 @@ use crate::files::ledger;
 use crate::files::test_runs::has_second_round;
 use crate::model::scores::{RoundEffect, RoundPoints, RoundResult, RoundStatistics, TesterAccuracy};
 use crate::statistics::paired::{SolveCounts, p_value};
+use crate::statistics::score_range::PassRate;
 
 impl RoundStatistics {
     /// Computes the statistics, or returns `None` if the run does not evaluate each round's program.
@@ -29,9 +29,9 @@ impl RoundStatistics {
         let by_round: Vec<RoundEffect> = (0..round_count)
             .map(|round| RoundEffect::compute(run, round, round_count - 1))
             .collect();
-        let pass_by_round: Vec<f64> = by_round
+        let pass_by_round: Vec<Option<f64>> = by_round
             .iter()
-            .map(|effect| percent(effect.passed as f64, run.problems.len() as f64))
+            .map(|effect| PassRate::new(effect.passed, effect.unjudged, run.problems.len()).rate)
             .collect();
 
         let mut tester = TesterAccuracy::default();
@@ -56,10 +56,10 @@ impl RoundStatistics {
         })
     }
 
-    /// Gives each round its points.
+    /// Gives each round its points, if all of its samples have verdicts.
     pub(super) fn set_points(&mut self, points: Vec<RoundPoints>) {
         for (effect, points) in self.by_round.iter_mut().zip(points) {
-            effect.points = Some(points);
+            effect.points = (effect.unjudged == 0).then_some(points);
         }
     }
 }
@@ -125,8 +125,11 @@ fn lacks_reported_rounds(run: &RunSummary) -> bool {
 /// Whether a sample's latest program as of `round` passes. Returns `None` if that is unknown.
 fn passes_after(problem: &ProblemSummary, round: u32) -> Option<bool> {
     match problem.rounds.iter().rfind(|summary| summary.round <= round) {
-        Some(latest) => latest.outcome.is_pass(),
-        None => problem.outcome.has_verdict().then_some(false),
+        Some(latest) => latest
+            .outcome
+            .is_pass()
+            .or(problem.counts_as_failed.then_some(false)),
+        None => problem.is_scored().then_some(false),
     }
 }
 
@@ -257,7 +260,7 @@ mod tests {
             Vec::new(),
         ]));
         let expected = RoundStatistics {
-            pass_by_round: vec![40.0, 20.0, 40.0],
+            pass_by_round: vec![None; 3],
             tester: TesterAccuracy {
                 agreed: 2,
                 false_alarms: 1,
@@ -267,6 +270,12 @@ mod tests {
             rounds_unreported: false,
             by_round: rounds.iter().flat_map(|it| it.by_round.clone()).collect(),
         };
+        let counts: Vec<_> = expected
+            .by_round
+            .iter()
+            .map(|round| (round.passed, round.unjudged))
+            .collect();
+        assert_eq!(counts, [(2, 1), (1, 1), (2, 1)]);
         let changes = expected
             .by_round
             .iter()

@@ -561,10 +561,10 @@ impl ScoreTable {
         };
         // The samples of a problem are not independent, and a named score has no counts by problem.
         if cell.samples != self.columns[cell.column].problems {
-            return Some(CellValue::without_interval(score.rate));
+            return Some(CellValue::without_interval(score.share.rate?));
         }
 
-        so_far(score.passed as u64, score.total as u64).map(CellValue::from)
+        so_far(score.share.passed as u64, score.share.total as u64).map(CellValue::from)
     }
 
     /// Returns the measures that some run has. Of pass@k, only the largest k is listed.

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::run::benchmark::{NamedScores, OFFICIAL_SCORE};
 use roundhouse_proto::{EvaluationReport, ProblemSpec, Tier};
-use roundhouse_text::number::percent;
 use strum::VariantArray as _;
 
 use crate::model::scores::{OfficialDeparture, SuiteScore, SuiteScores};
+use crate::statistics::score_range::PassRate;
 
 /// Accumulates the number of passing programs per score as reports are read.
 #[derive(Default)]
@@ -40,7 +40,7 @@ impl SuitesCount {
     }
 
     /// Returns the scores out of `total` programs, or `None` if the run has no named scores.
-    pub(super) fn finish(&self, total: usize) -> Option<SuiteScores> {
+    pub(super) fn finish(&self, without_verdict: usize, total: usize) -> Option<SuiteScores> {
         if self.passed.is_empty() {
             return None;
         }
@@ -48,9 +48,7 @@ impl SuitesCount {
         let suite = |(name, &passed): (&String, &usize)| {
             let by_official_judge = self.scores.has_official && name == OFFICIAL_SCORE;
             let score = SuiteScore {
-                passed,
-                total,
-                rate: percent(passed as f64, total as f64),
+                share: PassRate::new(passed, without_verdict, total),
                 by_official_judge,
                 departure: if by_official_judge { self.departure } else { None },
             };

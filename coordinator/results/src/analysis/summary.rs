@@ -279,6 +279,7 @@ pub(crate) fn result(
         round_results,
         attempts: problem.attempts,
         error,
+        counts_as_failed: problem.counts_as_failed,
         limits: test_limits(&run.spec.evaluation, spec),
         quarantined: None,
         difficulty: category.difficulty,
@@ -330,7 +331,12 @@ fn summary(
         .unwrap_or_else(|| moment::later(spec.started, run.times.total_ms));
 
     let points = judging.points.mean();
-    let retry = judging.samples.points();
+    let pass_at_1 = figures.pass_at_1();
+    // A curve of the samples that happen to have verdicts would pass for that of the run.
+    let retry = match pass_at_1.range {
+        Some(_) => Vec::new(),
+        None => judging.samples.points(),
+    };
     let best_of_k = if points.is_some() && !retry.is_empty() {
         judging.samples.ceiling()
     } else {
@@ -338,7 +344,8 @@ fn summary(
     };
 
     SummaryDocument {
-        pass_at_1: Some(figures.pass_at_1()),
+        pass_at_1: pass_at_1.rate,
+        pass_at_1_range: pass_at_1.range,
         unjudged: run.is_unjudged,
         stage: spec.stage,
         passed: figures.passed,
@@ -361,6 +368,7 @@ fn summary(
         state: <&str>::from(&run.status).to_owned(),
         budget_used_up: matches!(run.status.pause_cause(), Some(PauseCause::Budget { .. })),
         errors: figures.errors,
+        errors_counted_as_failed: figures.errors + figures.open - figures.without_verdict,
         open: figures.open,
         problems: Some(figures.problems),
         problems_joined: figures.problems_joined,
@@ -376,7 +384,7 @@ fn summary(
         cost: Some(run_cost(spec, &figures)),
         copies: ledger::copies(run),
         tiers: judging.tiers,
-        suites: judging.suites.finish(figures.total),
+        suites: judging.suites.finish(figures.without_verdict, figures.total),
         by_category: figures.by_category.clone(),
         harness_idioms,
         busy_s: Some(BusyTimes {
@@ -401,8 +409,10 @@ fn summary(
         provenance: Some(provenance),
         best_of_k,
         points,
+        points_range: judging.points.range(),
         retry: Some(retry),
         pass_at_k: figures.pass_at,
+        pass_at_k_range: figures.pass_at_range,
         answered_by: figures.answered_by,
         answer_days: AnswerDays::from_run(run),
         temperature_ignored: super::temperature::is_ignored(run),
@@ -489,6 +499,7 @@ fn count_cut_off_answers(run: &RunSummary) -> usize {
 /// Removes every figure that could be taken for a score.
 fn remove_scores(summary: &mut SummaryDocument) {
     summary.pass_at_1 = None;
+    summary.pass_at_1_range = None;
     summary.suites = None;
     summary.by_category.clear();
     summary.judgeable = None;
@@ -496,8 +507,10 @@ fn remove_scores(summary: &mut SummaryDocument) {
     summary.diagnosis = MethodDiagnosis::default();
     summary.harness_idioms = None;
     summary.points = None;
+    summary.points_range = None;
 
     summary.pass_at_k.clear();
+    summary.pass_at_k_range.clear();
     summary.best_of_k.clear();
     summary.retry = Some(Vec::new());
     summary.tiers.clear();

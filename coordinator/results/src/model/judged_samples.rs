@@ -49,7 +49,7 @@ impl JudgedSamples {
     pub(crate) fn from_run(run: &RunData) -> Self {
         let mut samples = Self::default();
         for row in &run.rows {
-            if row.result.has_verdict() && !row.examples_unjudged {
+            if row.is_scored() && !row.examples_unjudged {
                 let problem = samples.by_problem.entry(row.problem().to_owned()).or_default();
                 problem.push(JudgedSample::from_row(row));
             }

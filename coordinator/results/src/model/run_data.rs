@@ -111,6 +111,9 @@ pub struct SampleTableRow {
     /// Why the sample ended with an error, if it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error_cause: Option<ErrorCause>,
+    /// Whether scores count that error as a failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub counts_as_failed: bool,
     /// The sample's calls, if the run was read with its ledger.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub calls: Vec<ModelCalls>,
@@ -144,6 +147,11 @@ impl SampleTableRow {
     pub(crate) fn share_of(points: Option<f64>, max: Option<f64>) -> Option<f64> {
         let max = max.filter(|max| *max > 0.0)?;
         Some(points? / max)
+    }
+
+    /// Whether scores count the sample as passed or failed.
+    pub(crate) fn is_scored(&self) -> bool {
+        self.result.has_verdict() || self.counts_as_failed
     }
 
     /// Returns the share of the points, or else 1 if the sample passed and 0 if not.
@@ -291,7 +299,7 @@ impl RunData {
         let mut solved = BTreeMap::<String, SolveCounts>::new();
         for row in &self.rows {
             let counts = solved.entry(id(row).to_owned()).or_default();
-            counts.judged += u32::from(row.result.has_verdict());
+            counts.judged += u32::from(row.is_scored());
             counts.passed += u32::from(row.result == SampleOutcome::Passed);
         }
         solved
@@ -299,9 +307,7 @@ impl RunData {
 
     /// Whether some of the run's problems have points.
     pub(crate) fn has_points(&self) -> bool {
-        self.summary
-            .as_ref()
-            .is_some_and(|summary| summary.points.is_some())
+        self.summary.as_ref().is_some_and(|summary| summary.has_points())
     }
 
     /// Creates the data for a run that has no summary.json, from the names of its problem directories.
@@ -351,6 +357,7 @@ impl From<ProblemResult> for SampleTableRow {
             passed_public: result.passed_public,
             public_score: result.public_score,
             error_cause: result.error.as_ref().map(|failure| failure.cause),
+            counts_as_failed: result.counts_as_failed,
             calls: Vec::new(),
             examples_unjudged: result.examples_unjudged,
             changes: changes::classify(&result),

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::statistics::score_range::PassRate;
+
 /// A benchmark's scores, keyed by name.
 pub type SuiteScores = BTreeMap<String, SuiteScore>;
 
 /// One named score.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SuiteScore {
-    pub(crate) passed: usize,
-    pub(crate) total: usize,
-    /// The pass rate as a percentage, like `pass_at_1`.
-    pub(crate) rate: f64,
+    #[serde(flatten)]
+    pub(crate) share: PassRate,
     /// Whether this is the official judge's score, and not one that the benchmark defines by tiers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) by_official_judge: bool,
@@ -39,21 +39,8 @@ pub(crate) enum OfficialDeparture {
 pub struct CategoryScore {
     pub(crate) split: Option<String>,
     pub(crate) difficulty: Option<String>,
-    pub(crate) passed: usize,
-    pub(crate) total: usize,
-    /// The pass rate as a percentage, like `pass_at_1`.
-    pub(crate) rate: f64,
-}
-
-/// Counts for the problems that can be judged.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct JudgeableCounts {
-    /// The number of judgeable problems.
-    pub total: usize,
-    /// The number of judgeable problems that passed.
-    pub passed: usize,
-    /// The pass rate of the judgeable problems, in percent.
-    pub rate: f64,
+    #[serde(flatten)]
+    pub(crate) share: PassRate,
 }
 
 /// Counts of passing programs that use idioms which fail under the benchmark's harness.
@@ -65,8 +52,9 @@ pub struct HarnessIdioms {
     pub(crate) by_idiom: BTreeMap<String, usize>,
     /// The number of passing programs that use no incompatible idiom.
     pub(crate) passed_without: usize,
-    /// `passed_without` as a percentage of all samples, comparable to `pass_at_1`.
-    pub(crate) rate_without: f64,
+    /// `passed_without` as a percentage of all samples, comparable to `pass_at_1`, and like that `None` if there is a
+    /// range.
+    pub(crate) rate_without: Option<f64>,
 }
 
 impl HarnessIdioms {
@@ -84,8 +72,8 @@ impl HarnessIdioms {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RoundStatistics {
     /// For each round, starting at 0, the percentage of problems whose latest program as of that round passes every
-    /// test.
-    pub(crate) pass_by_round: Vec<f64>,
+    /// test. `None` if some of those programs have no verdict.
+    pub(crate) pass_by_round: Vec<Option<f64>>,
     pub(crate) tester: TesterAccuracy,
     /// The number of rounds without a verdict because of an infrastructure error. They are excluded from all other
     /// counts.
@@ -109,7 +97,7 @@ pub(crate) struct RoundEffect {
     pub(crate) p_value: Option<f64>,
     pub(crate) tokens: Option<u64>,
     pub(crate) cost_usd: Option<f64>,
-    /// Present only if a problem has points.
+    /// Present only if a problem has points, and `unjudged` is 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) points: Option<RoundPoints>,
 }

@@ -28,15 +28,13 @@ use super::failures::FailureSummary;
 use super::method_faults::MethodFaults;
 use super::provenance::Provenance;
 use super::retry::RetryPoint;
-use super::scores::{
-    CategoryScore, HarnessIdioms, JudgeableCounts, MeanPoints, RoundStatistics, SuiteScore, SuiteScores,
-};
+use super::scores::{CategoryScore, HarnessIdioms, MeanPoints, RoundStatistics, SuiteScore, SuiteScores};
 use super::stages::FIRST_STAGE;
 use super::test_caveats::TestCaveats;
 use super::unequal_workers::UnequalWorkers;
 use super::warnings::{CutOffLoss, SessionWarning};
-use crate::statistics::pass_at::PassAt;
-use crate::statistics::score_range::ScoreRange;
+use crate::statistics::pass_at::{PassAt, PassAtRange};
+use crate::statistics::score_range::{PassRate, PercentRange, ScoreRange};
 
 /// The name of the outcome of an interactive problem that has no interactor.
 pub const NOT_JUDGEABLE: &str = "not_judgeable";
@@ -67,12 +65,25 @@ impl SummaryDocument {
         self.problems.unwrap_or(self.total)
     }
 
-    /// Returns Pass@1, unless the run has no score or has finished nothing.
-    pub(crate) fn shown_pass_at_1(&self) -> Option<f64> {
-        if self.has_finished_nothing() {
-            return None;
-        }
-        self.pass_at_1
+    /// Returns Pass@1 or its range, unless the run has no score or has finished nothing.
+    pub(crate) fn shown_pass_at_1(&self) -> Option<PassRate> {
+        (self.has_score() && !self.has_finished_nothing()).then(|| self.pass_rate())
+    }
+
+    /// Returns Pass@1 or its range.
+    pub(crate) fn pass_rate(&self) -> PassRate {
+        PassRate::new(self.passed, self.without_verdict(), self.total)
+    }
+
+    /// Returns the number of samples that are unfinished or lost.
+    pub(crate) fn without_verdict(&self) -> usize {
+        let lost = self.errors.saturating_sub(self.errors_counted_as_failed);
+        lost.saturating_add(self.open)
+    }
+
+    /// Whether some of the run's problems have points.
+    pub(crate) fn has_points(&self) -> bool {
+        self.points.is_some() || self.points_range.is_some()
     }
 
     /// Whether the run has the size of a baseline's first stage.
@@ -85,9 +96,7 @@ impl SummaryDocument {
         if !self.has_score() {
             return None;
         }
-
-        let without_verdict = self.errors.saturating_add(self.open);
-        ScoreRange::compute(self.passed, without_verdict, self.total)
+        self.pass_rate().range
     }
 
     /// Whether the run began while `other` was in progress. Both times are local ones, in ISO 8601.
@@ -159,7 +168,7 @@ impl<T: Copy> MaybeKnown<T> {
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SummaryDocument {
-    /// The Pass@1 score as a percentage, like every rate in this file. `None` if the run has no score.
+    /// The Pass@1 score as a percentage, like every rate in this file. `None` if the run has no score, or only a range.
     pub(crate) pass_at_1: Option<f64>,
     pub passed: usize,
     pub total: usize,
@@ -183,7 +192,13 @@ pub struct SummaryDocument {
     /// Present only if the run has no score, because it is a later stage of a baseline.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stage: Option<LaterStage>,
+    /// Present only if some samples are unfinished or lost.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) pass_at_1_range: Option<ScoreRange>,
     pub(crate) errors: usize,
+    /// The number of `errors` that count as failed. Present only if there are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) errors_counted_as_failed: usize,
     pub(crate) open: usize,
     /// The number of distinct problems. `None` in files that have one sample per problem.
     pub(crate) problems: Option<usize>,
@@ -200,7 +215,11 @@ pub struct SummaryDocument {
     pub(crate) warnings: Vec<SessionWarning>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cut_off_loss: Option<CutOffLoss>,
+    /// Empty if there is a range instead.
     pub(crate) pass_at_k: Vec<PassAt>,
+    /// Present only beside `pass_at_1_range`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) pass_at_k_range: Vec<PassAtRange>,
     /// Empty without several samples and public verdicts. `None` if the file records no public verdicts, and the
     /// evaluations have not supplied them.
     pub(crate) retry: Option<Vec<RetryPoint>>,
@@ -239,6 +258,9 @@ pub struct SummaryDocument {
     /// Present only if some problem has points. `retry` is then about points too.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) points: Option<MeanPoints>,
+    /// Takes the place of `points` beside `pass_at_1_range`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) points_range: Option<PercentRange>,
     /// In a run with points and a curve of retrying, the expected best share of the points among k samples.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) best_of_k: Vec<PassAt>,
@@ -260,7 +282,7 @@ pub struct SummaryDocument {
     pub(crate) model_rooms: Vec<ModelWindow>,
     /// Present only if there is a quarantine file or some problems lack their interactor.
     #[serde(skip_serializing_if = "is_default")]
-    pub(crate) judgeable: Option<JudgeableCounts>,
+    pub(crate) judgeable: Option<PassRate>,
     /// The number of judged programs that were patched by adding an import or a call.
     pub(crate) programs_patched: usize,
     /// The number of responses that were truncated at the token limit, including those whose call was repeated.

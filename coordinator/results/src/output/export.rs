@@ -202,7 +202,7 @@ impl ExportOutput {
 
 impl ExportedRun {
     fn without_verdict(&self) -> usize {
-        self.results.iter().filter(|sample| !sample.has_verdict()).count()
+        self.results.iter().filter(|sample| !sample.is_scored()).count()
     }
 
     fn copied_samples(&self) -> usize {

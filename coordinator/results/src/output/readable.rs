@@ -9,11 +9,9 @@ use roundhouse_text::number::{self, PassStatus, accuracy, seconds, thousands};
 
 use crate::files::summary::{SummaryError, SummaryFile};
 use crate::model::caveat::{Caveat, CaveatKind};
-use crate::model::scores::JudgeableCounts;
 use crate::model::subject::RunSubject;
 use crate::model::summary::{ProblemResult, SampleOutcome, SummaryDocument};
 use crate::sentences::{ReportTexts, Template, Texts, fill, report_line, rule};
-use crate::statistics::pass_at::shown;
 
 /// The file name of the text report.
 pub const REPORT_FILE: &str = "REPORT.txt";
@@ -191,24 +189,22 @@ impl ReportText {
 
     /// Adds Pass@1 and the points, followed by any reasons to doubt them.
     fn add_main_score(&mut self, summary: &SummaryDocument, texts: &Texts) {
-        let words = &texts.report;
-        match summary.pass_at_1 {
-            Some(rate) => self.fill(
-                words.pass_at_1,
-                &[&format!("{rate:.2}"), &summary.passed, &summary.total],
-            ),
-            None if summary.stage.is_some() => self.line(&format!("  - {}", texts.later_stage)),
-            None => self.line(&format!("  - {}", texts.unjudged)),
+        let pass_at_1 = summary.pass_rate();
+        if summary.stage.is_some() {
+            self.line(&format!("  - {}", texts.later_stage));
+        } else if summary.unjudged {
+            self.line(&format!("  - {}", texts.unjudged));
+        } else if let Some(range) = texts.pass_at_1_range(pass_at_1) {
+            self.line(&format!("  - {range}"));
+        } else {
+            self.fill(texts.report.pass_at_1, &[&pass_at_1.text(2)]);
         }
+
         if let Some(line) = texts.official_score(summary.suites.as_ref()) {
             self.line(&line);
         }
-        if let Some(range) = summary.score_range() {
-            self.line(&texts.score_range(&range, summary.problem_count()));
-        }
-
-        if let Some(points) = summary.points {
-            self.line(&texts.packages.mean_points(points));
+        if let Some(line) = texts.packages.points_line(summary.points, summary.points_range) {
+            self.line(&line);
         }
 
         // These two kinds have their places further down.
@@ -224,15 +220,15 @@ impl ReportText {
     }
 
     fn add_other_scores(&mut self, summary: &SummaryDocument, texts: &Texts) {
-        for pass_at in shown(&summary.pass_at_k) {
-            self.line(&texts.pass_at(pass_at));
+        for line in texts.pass_at_lines(&summary.pass_at_k, &summary.pass_at_k_range) {
+            self.line(&line);
         }
         for line in texts.retry.lines(summary) {
             self.line(&format!("  - {line}"));
         }
 
-        if let Some(JudgeableCounts { rate, passed, total }) = &summary.judgeable {
-            self.fill(texts.judgeable, &[&format!("{rate:.1}"), passed, total]);
+        if let Some(judgeable) = &summary.judgeable {
+            self.fill(texts.judgeable, &[&judgeable.text(1)]);
         }
         for line in texts.about_problems(&summary.rules()) {
             self.line(&format!("  - {line}"));
@@ -244,7 +240,7 @@ impl ReportText {
         for line in texts.suites(summary.suites.as_ref()) {
             self.line(&line);
         }
-        if let Some(line) = texts.harness_idioms(summary.harness_idioms.as_ref(), summary.total) {
+        if let Some(line) = texts.harness_idioms(summary.harness_idioms.as_ref(), summary.pass_rate()) {
             self.line(&line);
         }
 

@@ -1,7 +1,7 @@
 //! The notes, the hints and the progress that an ordinary run prints on standard error.
 
 use roundhouse_core::run::ReportLanguage;
-use roundhouse_proto::{Notice, Remark};
+use roundhouse_proto::{LOSS_REPEATS_MAX, Notice, Remark};
 use roundhouse_text::number::thousands;
 
 words! {
@@ -43,6 +43,9 @@ pub fn notice_text(notice: &Notice, lang: ReportLanguage) -> String {
     let translated = match (lang, notice) {
         (ReportLanguage::En, _) | (_, Notice::Estimate { .. } | Notice::Other(_)) => None,
         (ReportLanguage::Zh, Notice::Remark(remark)) => chinese_remark(remark),
+        (ReportLanguage::Zh, Notice::LossesRepeated { count }) => Some(format!(
+            "正在重做因服务器或评测故障而丢失的样本 (第 {count} 次, 最多 {LOSS_REPEATS_MAX} 次)"
+        )),
         (ReportLanguage::Zh, Notice::BudgetHoldsCalls) => Some(
             "剩余的预算已预留给进行中的调用, 因此部分进程在等待; 调高预算可以同时进行更多调用".to_owned(),
         ),

@@ -9,11 +9,13 @@ use crate::model::scores::{CategoryScore, MeanPoints};
 
 /// The maximum number of problems whose findings stand beside a score.
 const DOUBTFUL_SHOWN_MAX: usize = 5;
+use crate::statistics::score_range::PercentRange;
 
 words! {
     /// The messages about contest packages and points, for one language. `{}` is a placeholder for a value.
     PackageTexts {
         points "  - 平均得分: 满分的 {}% (95% 置信区间 {}%–{}%)" "  - Points: {}% of the maximum on average (95% confidence interval {}%–{}%)",
+        points_range "  - 平均得分: 满分的 {}" "  - Points: {} of the maximum on average",
         sample_points "      题目 {} 的得分: {}/{}" "      Points of {}: {}/{}",
         group_points "      各组得分: {}" "      By group: {}",
         points_difference "平均得分占满分的比例: A {}%, B {}%; B − A: {} ({} … {})" "Points as a share of the maximum: A {}%, B {}%; B − A: {} ({} … {})",
@@ -22,7 +24,7 @@ words! {
         finding "题目 {} 的评测结果可能有误: {}" "The verdicts on {} may be wrong: {}",
         more_findings "另有 {} 题的评测结果可能有误，详见 summary.json 中的 `findings`" "The verdicts on {} more problem{s} may be wrong; see `findings` in summary.json",
         rules "题目包按这些格式的规则评测: {}。" "The packages are judged by the rules of: {}.",
-        category "  - 通过率 {}: {}% ({}/{})" "  - Solved in {}: {}% ({}/{})",
+        category "  - 通过率 {}: {}" "  - Solved in {}: {}",
         all_tests "程序必须通过全部测试，没有部分分。" "A program has to pass all tests, and gets no points.",
         lightcp_passes "LightCPVerifier 只判通过或不通过，没有部分分。" "LightCPVerifier only passes or fails a program, and gives no points.",
         lightcp_mean "与 Frontier-CS 一样，一题的得分是其各测试得分的平均值。" "As in Frontier-CS, a problem's points are the mean of its tests' scores.",
@@ -32,8 +34,15 @@ words! {
 }
 
 impl PackageTexts {
-    /// Formats the line with the mean share of the points.
-    pub fn mean_points(&self, points: MeanPoints) -> String {
+    /// Formats the line with the mean share of the points or its range, if the run has either.
+    pub fn points_line(&self, points: Option<MeanPoints>, range: Option<PercentRange>) -> Option<String> {
+        match range {
+            Some(range) => Some(fill(self.points_range, &[&range.text(2)])),
+            None => Some(self.mean_points(points?)),
+        }
+    }
+
+    fn mean_points(&self, points: MeanPoints) -> String {
         let rate = format!("{:.2}", points.rate);
         let low = format!("{:.1}", points.low);
         let high = format!("{:.1}", points.high);
@@ -73,8 +82,7 @@ impl PackageTexts {
                 .map(String::as_str)
                 .collect();
             let name = super::report_line(&labels.join(", "), MESSAGE_CHARS_MAX);
-            let rate = format!("{:.2}", score.rate);
-            fill(self.category, &[&name, &rate, &score.passed, &score.total])
+            fill(self.category, &[&name, &score.share.text(2)])
         };
         scores.iter().map(line).collect()
     }

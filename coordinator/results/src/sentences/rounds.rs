@@ -4,12 +4,13 @@ use roundhouse_text::number::thousands;
 
 use super::fill;
 use crate::model::scores::{RoundEffect, RoundPoints, RoundStatistics};
+use crate::statistics::score_range::PassRate;
 
 words! {
     /// The messages about the scores of rounds, for one language. `{}` is a placeholder for a value.
     RoundTexts {
         heading "各轮得分（与上一轮配对比较）:" "Score after each round, paired with the round before:",
-        score "  - 第 {} 轮: {}% ({}/{})" "  - Round {}: {}% ({}/{})",
+        score "  - 第 {} 轮: {}" "  - Round {}: {}",
         change ", 修复 {} 个, 改坏 {} 个 (p {})" ", fixed {}, broke {} (p {})",
         points "    平均得分: {}%" "    Points: {}%",
         points_change ", 提高 {} 个, 降低 {} 个 (p {})" ", higher in {}, lower in {} (p {})",
@@ -26,16 +27,16 @@ impl RoundTexts {
         };
 
         let mut lines = vec![String::new(), self.heading.to_owned()];
-        for (round, rate) in rounds.by_round.iter().zip(&rounds.pass_by_round) {
-            lines.push(self.line(round, *rate, total));
+        for round in &rounds.by_round {
+            lines.push(self.line(round, total));
             lines.extend(round.points.map(|points| self.points_line(points)));
         }
         lines
     }
 
-    fn line(&self, round: &RoundEffect, rate: f64, total: usize) -> String {
-        let rate = format!("{rate:.2}");
-        let mut line = fill(self.score, &[&round.round, &rate, &round.passed, &total]);
+    fn line(&self, round: &RoundEffect, total: usize) -> String {
+        let share = PassRate::new(round.passed, round.unjudged, total);
+        let mut line = fill(self.score, &[&round.round, &share.text(2)]);
 
         if let Some(p_value) = round.p_value {
             line += &fill(

@@ -99,4 +99,4 @@ macro_rules! template_entries {
         }
     )+};
 }
-template_entries!(1 2 3 4 5 6);
+template_entries!(1 2 3 4 5);

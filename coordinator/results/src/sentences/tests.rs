@@ -141,6 +141,7 @@ fn english_table_mirrors_chinese_table() {
 fn common_notices_are_translated() {
     let common = [
         Notice::BudgetHoldsCalls,
+        Notice::LossesRepeated { count: 1 },
         Notice::Remark(Remark::RaisedLimit { tokens: 131_072 }),
         Notice::Remark(Remark::AnsweringModel {
             asked: "a".to_owned(),

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::paired::{ROUNDING, mean};
+use super::score_range::PercentRange;
 
 /// The z-score of a two-sided 95% interval.
 const Z: f64 = 1.959_964;
@@ -55,12 +56,29 @@ impl PassAt {
     }
 }
 
+/// The range of pass@k while some samples have no verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PassAtRange {
+    pub(crate) k: u32,
+    #[serde(flatten)]
+    pub(crate) range: PercentRange,
+}
+
 /// Returns the pass@k values that reports print: k = 1, 2, 5, 10, 20 and so on, plus the largest k. Returns nothing if
 /// each problem has only one sample.
 pub fn shown(all: &[PassAt]) -> impl Iterator<Item = &PassAt> {
     let k_max = all.last().map_or(0, |last| last.k);
-    all.iter()
-        .filter(move |estimate| k_max > 1 && (estimate.k == k_max || is_round(estimate.k)))
+    all.iter().filter(move |estimate| is_shown(estimate.k, k_max))
+}
+
+/// Returns the ranges that reports print, by the rule of [`shown`].
+pub(crate) fn shown_ranges(all: &[PassAtRange]) -> impl Iterator<Item = &PassAtRange> {
+    let k_max = all.last().map_or(0, |last| last.k);
+    all.iter().filter(move |range| is_shown(range.k, k_max))
+}
+
+fn is_shown(k: u32, k_max: u32) -> bool {
+    k_max > 1 && (k == k_max || is_round(k))
 }
 
 /// Whether `k` is 1, 2 or 5 times a power of ten.

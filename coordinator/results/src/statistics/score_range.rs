@@ -1,12 +1,56 @@
-//! The range in which the final score of an unfinished run will lie.
+//! Scores of samples that may lack verdicts. A score is either a single number or a range, and never both.
 
 use roundhouse_text::number::percent;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-/// The lowest and highest Pass@1 that an unfinished run can still reach.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+/// The share of some samples that have passed.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PassRate {
+    /// The number of samples that have passed.
+    pub passed: usize,
+    /// The number of all samples.
+    pub total: usize,
+    /// The share as a percentage. `None` if there is a range.
+    pub rate: Option<f64>,
+    /// Present only if some samples have no verdict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub range: Option<ScoreRange>,
+}
+
+impl PassRate {
+    /// Computes the share, or its range if `without_verdict` is not 0.
+    pub fn new(passed: usize, without_verdict: usize, total: usize) -> Self {
+        let range = ScoreRange::compute(passed, without_verdict, total);
+        let rate = range.is_none().then(|| percent(passed as f64, total as f64));
+        Self {
+            passed,
+            total,
+            rate,
+            range,
+        }
+    }
+
+    /// Formats it as `40.00% (4/10)`, or as `40.00% – 100.00% (4/10)`.
+    pub fn text(&self, decimals: usize) -> String {
+        let Self { passed, total, .. } = *self;
+        let share = match self.range {
+            Some(ScoreRange { low, high, .. }) => PercentRange { low, high }.text(decimals),
+            None => format!("{:.decimals$}%", self.lowest()),
+        };
+        format!("{share} ({passed}/{total})")
+    }
+
+    /// Returns the percentage, or the lower end of its range.
+    pub(crate) fn lowest(&self) -> f64 {
+        self.rate
+            .unwrap_or_else(|| percent(self.passed as f64, self.total as f64))
+    }
+}
+
+/// The lowest and highest share of passed samples that an unfinished run can still reach.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ScoreRange {
-    /// Samples that are unfinished or ended with an infrastructure error.
+    /// Samples that are unfinished or lost.
     pub without_verdict: usize,
     /// The total number of samples.
     pub total: usize,
@@ -30,5 +74,21 @@ impl ScoreRange {
             low: percent(passed as f64, total as f64),
             high: percent(passed_at_best as f64, total as f64),
         })
+    }
+}
+
+/// The range of a score that is a mean over problems.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PercentRange {
+    /// The percentage if all samples without a verdict fail.
+    pub low: f64,
+    /// The percentage if all of them pass.
+    pub high: f64,
+}
+
+impl PercentRange {
+    /// Formats it as `40.0% – 100.0%`.
+    pub(crate) fn text(self, decimals: usize) -> String {
+        format!("{:.decimals$}% – {:.decimals$}%", self.low, self.high)
     }
 }

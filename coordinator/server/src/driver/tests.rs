@@ -209,6 +209,7 @@ fn backlog() -> (Arc<RunSpec>, Vec<StoreWrite>) {
         source: None,
         shared_budget: None,
         needs_budget: false,
+        loss_repeats: Default::default(),
         repeated_unix_us: None,
         comparisons: None,
         library_lists: Vec::new(),

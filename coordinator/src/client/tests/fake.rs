@@ -40,6 +40,7 @@ pub(crate) fn status(id: u128) -> v1::RunStatus {
         problems_n: 4,
         passed_n: 1,
         failed_n: 1,
+        failed_errors_n: 0,
         errors_n: 0,
         generated_n: 3,
         jobs_ready_n: 1,

@@ -94,10 +94,12 @@ fn check_scores(run_dirs: &[PathBuf], fail_under: Option<f64>) -> anyhow::Result
         return Ok(ExitCode::SUCCESS);
     }
 
-    let mut lowest = f64::INFINITY;
+    let mut scores = Vec::new();
     for dir in run_dirs {
         let results = RunFigures::from_summary(&saved::runs::read_summary(dir)?)?;
-        lowest = lowest.min(results.figures.pass_at_1());
+        scores.extend(results.figures.pass_at_1().rate);
     }
+
+    let lowest = scores.into_iter().reduce(f64::min);
     Ok(exit_code::for_run(None, lowest, fail_under))
 }

@@ -29,7 +29,6 @@ use crate::console::messages::state_text;
 use crate::console::warnings::{self, EarlyWarning};
 use crate::observer::ServerObserver;
 use roundhouse_results::analysis::figures::RunStatistics;
-use roundhouse_results::statistics::score_range::ScoreRange;
 use roundhouse_results::writer::WriteErrors;
 use roundhouse_storage::registry::RunRegistry;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
@@ -249,28 +248,17 @@ impl CoordinatorMonitor {
         let dir = self.registry.dir_of(run).unwrap_or_default();
         let score = match summary.spec.stage {
             Some(stage) => format!("stage {} of a baseline", stage.number),
-            None => format!(
-                "Pass@1 {:.2}% ({}/{})",
-                figures.pass_at_1(),
-                figures.passed,
-                figures.total
-            ),
+            None => format!("Pass@1 {}", figures.pass_at_1().text(2)),
         };
         let outcome = format!(
             "{score}, in {}",
             one_line(&dir.display().to_string(), NAME_CHARS_MAX)
         );
-        let range = match figures.score_range() {
-            Some(ScoreRange { low, high, .. }) if !figures.is_later_stage => {
-                format!("; the final score will lie between {low:.2}% and {high:.2}%")
-            }
-            Some(_) | None => String::new(),
-        };
 
         match why(&summary.status) {
             None => SCREEN.print_message(format!("run {name} is done: {outcome}")),
             Some(why) => {
-                SCREEN.print_message(format!("run {name} is incomplete: {why}: {outcome}{range}"));
+                SCREEN.print_message(format!("run {name} is incomplete: {why}: {outcome}"));
                 let hint = format!(
                     "retry the problems without a verdict with `coordinator retry {run} {}`",
                     self.url.flags(CredentialRole::Client)

@@ -163,10 +163,10 @@ fn runs(words: &PageTexts, runs: &[SeenRun]) -> DisplayTable {
 }
 
 fn pass_at(run: &SeenRun) -> Option<PassAt> {
-    if run.later_stage().is_some() {
+    if run.later_stage().is_some() || run.has_stopped_without_score() {
         return None;
     }
-    so_far(run.passed_n, run.passed_n.saturating_add(run.failed_n))
+    so_far(run.passed_n, run.scored_count())
 }
 
 fn figures(words: &PageTexts, run: &SeenRun) -> Vec<String> {

@@ -60,7 +60,7 @@ fn plain_progress_prints_every_ten_seconds() {
     progress.print_line("note: done");
     assert_eq!(
         kept.text(),
-        "generation 14/100, evaluation 12/100; 6 passed, 5 failed, 1 error, Pass@1 50.00% so far, 17,276 tokens\n\
+        "generation 14/100, evaluation 12/100; 6 passed, 5 failed, 1 error, Pass@1 54.55% so far, 17,276 tokens\n\
          generation 20/100, evaluation 16/100, about 14 min left; 10 passed, 6 failed, Pass@1 62.50% so far, \
          24,680 tokens\n\
          generation 100/100, evaluation 100/100; 70 passed, 30 failed, Pass@1 70.00% so far, $5.43\n\

@@ -17,11 +17,6 @@ pub(crate) trait StoredFacts {
     fn has_room_for(&self, _run: usize) -> bool {
         false
     }
-
-    /// Returns how often earlier drivers of the same command have repeated a run's losses.
-    fn repeat_count(&self, _run: usize) -> u32 {
-        0
-    }
 }
 
 /// How far a run has come.

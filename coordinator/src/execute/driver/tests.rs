@@ -21,8 +21,6 @@ struct World {
     method_cost: usize,
     /// The runs that have ended, with their numbers of samples.
     ended: BTreeMap<usize, usize>,
-    /// How often a run ends with a lost sample.
-    losses: BTreeMap<usize, u32>,
     /// The methods that have run for long enough to finish a sample.
     tried: Vec<usize>,
     broken: Vec<usize>,
@@ -69,10 +67,6 @@ impl StoredFacts for World {
             let id = format!("p/sample_{sample}");
             results.push(json!({"instance_id": id, "passed": false, "passed_public": false}));
             ledger.push(json!({"problem": id, "model": "m", "calls": 1, "usage": usage}).to_string());
-        }
-        if self.has_loss(run) {
-            results[0]["outcome"] = json!("error");
-            results[0]["error"] = json!({"class": "model", "message": "500 Internal Server Error"});
         }
 
         let summary = json!({"run_id": uuid::Uuid::nil().to_string(), "passed": 0, "total": 0, "model": "m"});
@@ -128,11 +122,6 @@ impl World {
                 self.follow(driver, run);
                 "follow"
             }
-            Command::RepeatLosses(_) => {
-                *self.losses.get_mut(&run).unwrap() -= 1;
-                self.follow(driver, run);
-                "repeat"
-            }
             Command::AwaitSample => {
                 self.tried.push(run);
                 "await"
@@ -173,24 +162,12 @@ impl World {
         if !stops {
             self.ended.insert(run, count);
         }
-        let end = if stops || self.has_loss(run) {
-            RunEnd::Incomplete
-        } else {
-            RunEnd::Settled
-        };
-        driver.record_end(run, end);
-    }
-
-    fn has_loss(&self, run: usize) -> bool {
-        self.losses.get(&run).is_some_and(|count| *count > 0)
+        driver.record_end(run, RunEnd::Settled);
     }
 }
 
 fn built_in() -> RunOutline {
-    RunOutline {
-        is_compared: true,
-        ..RunOutline::default()
-    }
+    RunOutline::default()
 }
 
 fn external() -> RunOutline {
@@ -299,25 +276,13 @@ fn stopped_or_unreadable_source_affects_only_its_dependants() {
 }
 
 #[test]
-fn only_comparisons_repeat_losses_and_at_most_three_times() {
-    let mut world = World::new([built_in(), baseline_of(&[0]), RunOutline::default()]);
-    world.losses = [(0, 1), (1, 9), (2, 1)].into();
-
-    assert_eq!(
-        world.drive(TOGETHER),
-        "start 0, start 1, start 2, follow 0, repeat 0, follow 1, repeat 1, repeat 1, repeat 1, follow 2"
-    );
-}
-
-#[test]
 fn stages_reach_the_cost_of_the_method_once() {
     assert_eq!(stages_of(&mut World::growing(2)), "");
 
     let mut world = World::growing(7);
-    world.losses.insert(2, 1);
     assert_eq!(
         stages_of(&mut world),
-        "plan 1, check 2, draw 2, follow 2, repeat 2, plan 1, check 3, draw 3, follow 3"
+        "plan 1, check 2, draw 2, follow 2, plan 1, check 3, draw 3, follow 3"
     );
     assert_eq!(stages_of(&mut world), "plan 1, plan 1");
 }
@@ -377,11 +342,10 @@ fn new_driver_takes_over_after_any_decision() {
 fn early_starts_keep_the_order_of_the_turns() {
     let mut world = World::new(vec![built_in(); 4]);
     world.fitting = vec![1, 3];
-    world.losses.insert(0, 1);
 
     assert_eq!(
         world.drive(IN_TURN),
-        "start 0, start 1, follow 0, repeat 0, follow 1, start 2, start 3, follow 2, follow 3"
+        "start 0, start 1, follow 0, follow 1, start 2, start 3, follow 2, follow 3"
     );
 }
 

@@ -7,7 +7,6 @@ use roundhouse_text::quote::quoted;
 
 use crate::console::messages::{self, hint, kept, note, notice, warning};
 use crate::console::verbosity;
-use crate::execute::driver::REPEATS_MAX;
 use crate::execute::planned::PlannedRun;
 use crate::plan::Action;
 use crate::request::command::TypedCommand;
@@ -65,12 +64,6 @@ pub(in crate::execute) fn plan<Place, Setup>(name: &str, runs: &[PlannedRun<Plac
 pub(crate) fn stage(number: usize, description: &str) {
     verbosity::turn_to_stage(number);
     note!("{description}");
-}
-
-pub(crate) fn repeat(count: u32) {
-    notice!(
-        "repeating the samples that the server or the judge has lost ({count} of at most {REPEATS_MAX} times)"
-    );
 }
 
 /// Says what is left out. `command` continues the experiment.

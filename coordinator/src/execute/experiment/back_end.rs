@@ -74,9 +74,6 @@ pub(in crate::execute) trait BackEnd: Sized {
     /// before that, when there may be room for another run.
     fn follow(&mut self, run: &RunOn<Self>) -> anyhow::Result<Option<ExitCode>>;
 
-    /// Asks again for a run's lost samples, and follows it.
-    fn repeat_losses(&mut self, run: &RunOn<Self>) -> anyhow::Result<Option<ExitCode>>;
-
     /// Asks the active runs to stop, unless they outlive the command. Returns whether they have to be followed.
     fn stop_runs(&mut self) -> bool;
 }

@@ -9,7 +9,6 @@ mod upload_progress;
 
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::run::{RunSource, RunSpec};
-use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_core::views::status::RunState;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::wire::v1;
@@ -268,7 +267,7 @@ fn shared_budget_of(spec: &RunSpec) -> RunBudget {
 /// Reopens a run that was cancelled for an edit. The planner chooses such a run only once the edit is undone.
 async fn reopen_if_outdated(client: &CoordinatorConnection, known: &SeenRun) -> anyhow::Result<()> {
     if is_cancelled_for_edit(known) {
-        client.retry(known.run, RetryScope::All).await?;
+        client.retry(known.run).await?;
     }
     Ok(())
 }
@@ -312,20 +311,6 @@ pub(super) async fn continue_run(
     run: RunId,
     budget: RunBudget,
 ) -> anyhow::Result<()> {
-    retry(client, run, budget, RetryScope::All).await
-}
-
-/// Asks again for a run's lost samples, unless a user has paused or cancelled the run.
-pub(super) async fn repeat_losses(client: &CoordinatorConnection, run: RunId) -> anyhow::Result<()> {
-    retry(client, run, RunBudget::default(), RetryScope::Losses).await
-}
-
-async fn retry(
-    client: &CoordinatorConnection,
-    run: RunId,
-    budget: RunBudget,
-    scope: RetryScope,
-) -> anyhow::Result<()> {
     let Some(known) = client.run(run).await? else {
         return Ok(());
     };
@@ -334,7 +319,7 @@ async fn retry(
     }
 
     set_budget(client, run, budget).await;
-    client.retry(run, scope).await?;
+    client.retry(run).await?;
     Ok(())
 }
 

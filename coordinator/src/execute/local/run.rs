@@ -6,7 +6,6 @@ use anyhow::{Context, bail};
 use roundhouse_core::limits::pricing::BudgetUnit;
 use roundhouse_core::run::fingerprint::{RunFingerprints, RunRelation};
 use roundhouse_core::run::{ModelAt, RunSpec};
-use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_judge::isolation::IsolationFlags;
 use roundhouse_proto::ExternalMethod;
 use roundhouse_proto::diagnostic::Diagnostic;
@@ -66,8 +65,6 @@ pub(crate) struct ExperimentPart {
     pub(crate) command: TypedCommand,
     /// How the experiment's cost was approved. A run that turns out to cost more is approved in the same way.
     pub(crate) approval: Approval,
-    /// Which errors are retried if the run is resumed.
-    pub(crate) retry_scope: RetryScope,
     /// The tokens of the longest answer that has exceeded its limit in the experiment so far, or 0.
     pub(crate) overlong_tokens: u64,
     /// Whether the command has no other run.

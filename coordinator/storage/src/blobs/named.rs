@@ -136,6 +136,7 @@ mod tests {
                 source: None,
                 shared_budget: None,
                 needs_budget: false,
+                loss_repeats: Default::default(),
                 repeated_unix_us: None,
                 comparisons: None,
                 library_lists: Vec::new(),

@@ -181,7 +181,12 @@ fn notices_and_causes_round_trip() {
         minutes_left: 3,
     };
     let remarks = samples::remarks().into_iter().map(Notice::Remark);
-    for notice in remarks.chain([estimate, Notice::BudgetHoldsCalls, "the run resumes".into()]) {
+    for notice in remarks.chain([
+        estimate,
+        Notice::BudgetHoldsCalls,
+        Notice::LossesRepeated { count: 2 },
+        "the run resumes".into(),
+    ]) {
         assert_round_trips::<Notice, v1::Notice>(&notice);
     }
 

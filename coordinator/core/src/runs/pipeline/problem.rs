@@ -8,7 +8,7 @@ use roundhouse_proto::{
 
 use crate::job::Job;
 use crate::record::{AnswerOrigin, JobOutcome};
-use crate::runs::retry_scope::RetryScope;
+use crate::runs::losses::RetryScope;
 use crate::views::summary::{ProblemOutcome, SampleWorkers, TestRunResult, TestRunSummary};
 
 /// One problem of a run.

@@ -130,10 +130,12 @@ impl Run {
             waits: Vec::new(),
             longest_cut_ms: self.lengths.longest_cut_ms().filter(|_| !self.is_over()),
             budget_hold_reported: self.budget_hold_reported && !self.is_over(),
+            loss_repeats: self.record.loss_repeats,
             problem_count: totals.problems_n,
             passed_count: totals.passed_n,
             failed_count: totals.failed_n,
             error_count: totals.errors_n,
+            failed_error_count: totals.failed_errors_n,
             generated_count: totals.generated_n,
             ready_job_count: jobs.generations_ready.saturating_add(jobs.evaluations_ready),
             ready_evaluation_count: jobs.evaluations_ready,
@@ -162,6 +164,7 @@ impl Run {
         let spent = self.spent();
         let mut totals = RunTotals {
             problems_n: self.problems.len(),
+            failed_errors_n: self.failed_error_positions().len() as u32,
             examples_errors_n: self.examples_error_count,
             is_shut_out: self.is_shut_out(),
             usage: self.calls.usage,
@@ -454,6 +457,7 @@ impl Run {
     ) -> ProblemSummary {
         ProblemSummary {
             outcome: problem.outcome(spec),
+            counts_as_failed: false,
             events: problem.events.clone(),
             callers: problem.callers.clone(),
             senders: problem.senders.clone(),
@@ -472,12 +476,16 @@ impl Run {
 
     pub(crate) fn summary(&self) -> RunSummary {
         let broken = self.broken_positions();
+        let failed_errors = self.failed_error_positions();
         let problems: Vec<_> = self
             .spec
             .problems
             .iter()
             .zip(&self.problems)
-            .map(|(spec, problem)| self.problem_summary(spec, problem, &broken))
+            .map(|(spec, problem)| ProblemSummary {
+                counts_as_failed: failed_errors.contains(&spec.position),
+                ..self.problem_summary(spec, problem, &broken)
+            })
             .collect();
 
         RunSummary {

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use roundhouse_proto::{Tier, Verdict, old_sentences};
-use roundhouse_text::number::percent;
 
 use super::SummaryFile;
 use crate::files::evaluation::{EVALUATION_FILE, EvaluationView};
@@ -38,7 +37,7 @@ impl SummaryDocument {
     /// Upgrades the statistics. The samples must come first, because [`infer_copy`] needs `copies` as it was stored.
     pub(crate) fn upgrade(&mut self) {
         if self.pass_at_1.is_none() && self.has_score() {
-            self.pass_at_1 = Some(percent(self.passed as f64, self.total as f64));
+            self.pass_at_1 = self.pass_rate().rate;
         }
 
         // The earliest files have only the time of the run's end.

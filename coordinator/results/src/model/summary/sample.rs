@@ -109,6 +109,9 @@ pub(crate) struct ProblemResult {
     #[serde(default)]
     pub(crate) attempts: u32,
     pub(crate) error: Option<Failure>,
+    /// Whether scores count that error as a failure.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) counts_as_failed: bool,
     /// Present only if the run uses per-problem limits.
     #[serde(skip_deserializing, skip_serializing_if = "is_default")]
     pub(crate) limits: Option<TestLimits>,
@@ -187,6 +190,11 @@ impl ProblemResult {
 
     pub(crate) fn outcome(&self) -> SampleOutcome {
         self.outcome.unwrap_or_default()
+    }
+
+    /// Whether scores count the sample as passed or failed.
+    pub(crate) fn is_scored(&self) -> bool {
+        self.outcome().has_verdict() || self.counts_as_failed
     }
 
     pub(crate) fn handicap(&self) -> Option<Handicap> {

@@ -167,9 +167,11 @@ fn record(run: &ExportedRun, model: &ModelIdentity, now_s: u64) -> Value {
 /// Returns pass@k for each k. For an unfinished run, returns only the fraction of all samples that have passed so far.
 fn results(run: &ExportedRun) -> Vec<Value> {
     if let Some(unfinished) = run.unfinished() {
-        let official_rate = run.summary.official_score().map(|score| score.rate);
+        let official_rate = run.summary.official_score().map(|score| score.share.lowest());
+        let lowest_rate = run.summary.score_range().map(|range| range.low);
+        let rate = official_rate.or(run.summary.pass_at_1).or(lowest_rate);
         let score = json!({
-            "score": official_rate.or(run.summary.pass_at_1).map(|rate| rate / 100.0),
+            "score": rate.map(|rate| rate / 100.0),
             "details": {"status": "unfinished", "samples_without_verdict": run.without_verdict().to_string()},
         });
         let description = format!("lower bound of pass@1, since {unfinished}");

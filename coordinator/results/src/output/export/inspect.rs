@@ -118,7 +118,8 @@ fn header(run: &ExportedRun) -> Value {
     if let Some(official) = head.official_score()
         && let Some(scores) = header["results"]["scores"].as_array_mut()
     {
-        let metrics = json!({"accuracy": {"name": "accuracy", "value": official.rate / 100.0}});
+        let metrics =
+            json!({"accuracy": {"name": "accuracy", "value": official.share.rate.map(|rate| rate / 100.0)}});
         scores.push(json!({"name": OFFICIAL_SCORE, "scorer": OFFICIAL_SCORE, "metrics": metrics}));
     }
 
@@ -236,7 +237,7 @@ fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportErro
         if let Some(passed) = result.passed_official {
             sample["scores"][OFFICIAL_SCORE] = json!({"value": if passed { "C" } else { "I" }});
         }
-        if run.summary.points.is_some() {
+        if run.summary.has_points() {
             let share = SampleTableRow::share_of(result.points, result.points_max);
             sample["scores"][POINTS] = json!({"value": share.unwrap_or_else(|| result.passed.into())});
         }

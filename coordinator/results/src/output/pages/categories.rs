@@ -11,7 +11,7 @@ const BARS_MAX: usize = 20;
 pub(super) fn plot(title: &str, groups: &[CategoryGroup<'_>]) -> Option<Plot> {
     let bar = |(name, rows): &CategoryGroup<'_>| {
         let pass = score(rows)?;
-        let judged = rows.iter().filter(|row| row.result.has_verdict()).count();
+        let judged = rows.iter().filter(|row| row.is_scored()).count();
         Some(PlotBar {
             name: (*name).to_owned(),
             value: pass.rate,

@@ -19,7 +19,7 @@ use crate::model::subject::RunSubject;
 use crate::model::summary::{SampleOutcome, SummaryDocument};
 use crate::output::score_table::series::ScoreSeries;
 use crate::sentences::{Texts, fill};
-use crate::statistics::pass_at::{PassAt, shown, so_far};
+use crate::statistics::pass_at::{PassAt, PassAtRange, shown, shown_ranges, so_far};
 
 /// The number of bins in the histogram of time per problem.
 const BINS: usize = 8;
@@ -103,6 +103,9 @@ fn totals(
     let rules = summary.rules();
     let problems = summary.problem_count();
     let pass_at: Vec<&PassAt> = shown(&summary.pass_at_k).filter(|pass| pass.k > 1).collect();
+    let pass_at_ranges: Vec<&PassAtRange> = shown_ranges(&summary.pass_at_k_range)
+        .filter(|pass| pass.k > 1)
+        .collect();
     let sampling = summary.provenance.as_ref().map(Provenance::sent_sampling);
 
     let findings = summary.findings();
@@ -118,7 +121,7 @@ fn totals(
     } else if summary.stage.is_some() {
         Some(texts.later_stage)
     } else {
-        summary.pass_at_1.is_none().then_some(texts.unjudged)
+        summary.unjudged.then_some(texts.unjudged)
     };
 
     let values = context! {
@@ -137,6 +140,7 @@ fn totals(
         failures => to_value(&(texts.failures.heading, texts.failures.causes(&summary.failures))),
         diagnosis => diagnosis::sections(texts, summary, key),
         pass_at => to_value(&pass_at),
+        pass_at_ranges => to_value(&pass_at_ranges),
         subject => to_value(&RunSubject::from_summary(Some(summary))),
         existing_programs => texts.existing_programs,
         sampling => to_value(&sampling.unwrap_or_default()),
@@ -228,7 +232,13 @@ fn points_by_round(lang: ReportLanguage, run: &RunData) -> Option<Plot> {
 fn by_round(lang: ReportLanguage, run: &RunData) -> Option<Plot> {
     let words = &Texts::for_language(lang).pages;
     let summary = run.summary.as_ref()?;
-    let rates = &summary.rounds.as_ref()?.pass_by_round;
+    let rates: Vec<f64> = summary
+        .rounds
+        .as_ref()?
+        .pass_by_round
+        .iter()
+        .copied()
+        .collect::<Option<_>>()?;
     let total = summary.total as u64;
 
     let bar = |(round, rate): (usize, f64)| {
@@ -242,7 +252,7 @@ fn by_round(lang: ReportLanguage, run: &RunData) -> Option<Plot> {
         }
     };
 
-    let all: Vec<PlotBar> = rates.iter().copied().enumerate().map(bar).collect();
+    let all: Vec<PlotBar> = rates.into_iter().enumerate().map(bar).collect();
     (!all.is_empty()).then(|| bars(words.by_round, &all, Some(100.0)))
 }
 

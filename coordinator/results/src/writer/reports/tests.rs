@@ -185,7 +185,10 @@ fn report_language_comes_from_summary() {
         .filter(|line| line.contains("Pass@1") || line.contains("Total time"));
     assert_eq!(
         searched.collect::<Vec<_>>(),
-        ["  - Pass@1: 16.67% (1/6)", "  - Total time: 12.34 s"]
+        [
+            "  - Pass@1: 16.67% – 50.00% (1/6), 2 个没有判定",
+            "  - Total time: 12.34 s"
+        ]
     );
 
     let mut value: Value = serde_json::from_slice(&summary).unwrap();
@@ -260,7 +263,10 @@ fn untrusted_text_cannot_forge_score_or_time() {
     let text = readable(&summary_json(&fixture));
     assert_eq!(
         searched(&text),
-        ["  - Pass@1: 16.67% (1/6)", "  - 总耗时: 12.34 秒"]
+        [
+            "  - Pass@1: 16.67% – 50.00% (1/6), 2 个没有判定",
+            "  - 总耗时: 12.34 秒"
+        ]
     );
 }
 

@@ -53,12 +53,7 @@ pub(super) async fn retry(
         // Nothing was queued while the run was held, so every open problem counts as reopened.
         before.fill(true);
     }
-    let event = if request.get_ref().keeps_crashes {
-        Event::LossRetryRequested { run }
-    } else {
-        Event::RetryRequested { run }
-    };
-    send(&control.events, event).await?;
+    send(&control.events, Event::RetryRequested { run }).await?;
     let after = settled(control, run).await?;
 
     let reopened = before

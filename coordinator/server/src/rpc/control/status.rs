@@ -60,6 +60,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         passed_n: view.passed_count.into(),
         failed_n: view.failed_count.into(),
         errors_n: view.error_count.into(),
+        failed_errors_n: view.failed_error_count.into(),
         generated_n: view.generated_count.into(),
         jobs_ready_n: view.ready_job_count.into(),
         jobs_leased_n: view.leased_job_count.into(),

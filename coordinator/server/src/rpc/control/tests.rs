@@ -283,10 +283,7 @@ async fn retry_continues_cancelled_run() {
     }
     assert_eq!(end(&mut updates).await, (v1::RunState::Cancelled, true));
 
-    let request = v1::RetryRequest {
-        run: run.into(),
-        keeps_crashes: false,
-    };
+    let request = v1::RetryRequest { run: run.into() };
     let reply = bench.control.retry(request.clone()).await.unwrap().into_inner();
     assert_eq!(reply.problems_n, 2);
     assert_eq!(bench.get(run).await.unwrap().state(), v1::RunState::Active);
@@ -448,13 +445,7 @@ async fn unknown_run_returns_not_found() {
             .watch_run(v1::WatchRunRequest { run: run.clone() })
             .await
             .err(),
-        control
-            .retry(v1::RetryRequest {
-                run: run.clone(),
-                keeps_crashes: false,
-            })
-            .await
-            .err(),
+        control.retry(v1::RetryRequest { run: run.clone() }).await.err(),
         control
             .resume(v1::ResumeRequest {
                 run: run.clone(),

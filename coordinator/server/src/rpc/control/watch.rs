@@ -97,6 +97,10 @@ impl UpdateStreamer {
         if view.budget_hold_reported {
             self.send_notice(Notice::BudgetHoldsCalls).await?;
         }
+        let count = view.loss_repeats.sessions.max(view.loss_repeats.evaluations);
+        if count > 0 {
+            self.send_notice(Notice::LossesRepeated { count }).await?;
+        }
         for (index, problem) in (1..).zip(problems) {
             self.send_problem(index, problem).await?;
         }

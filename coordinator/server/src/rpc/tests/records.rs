@@ -359,6 +359,7 @@ fn run_record(name: &str, cancelled: Option<String>, pause: Option<UserPause>) -
         source: None,
         shared_budget: None,
         needs_budget: false,
+        loss_repeats: Default::default(),
         repeated_unix_us: Some(i64::MAX),
         comparisons: Some(Digest::compute(b"comparisons")),
         library_lists: vec![Digest::compute(b"numpy"); roundhouse_core::record::LIBRARY_LISTS_MAX],

@@ -20,7 +20,7 @@ use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
 use crate::execute::experiment::bill::ExperimentBill;
 use crate::execute::fleet::plan::{FleetSetup, PlannedFleetRun, history};
-use crate::execute::fleet::submit::{Submitter, repeat_losses};
+use crate::execute::fleet::submit::Submitter;
 use crate::execute::fleet::watch::{ExperimentFollower, introduce};
 use crate::plan::ModelCheck;
 use crate::request::{Fleet, FleetRequest};
@@ -103,12 +103,6 @@ impl BackEnd for FleetBackEnd<'_> {
 
         let followed = wait_for(self.follower.follow_and_download(&run.setup.built.spec))?;
         Ok(Some(followed.code))
-    }
-
-    fn repeat_losses(&mut self, run: &PlannedFleetRun) -> anyhow::Result<Option<ExitCode>> {
-        let spec = &run.setup.built.spec;
-        wait_for(repeat_losses(self.client, spec.run))?;
-        Ok(Some(wait_for(self.follower.follow_and_download(spec))?.code))
     }
 
     fn stop_runs(&mut self) -> bool {

@@ -113,7 +113,7 @@ impl Watcher<'_> {
     /// A later command may have taken over the comparison, so some events may be known, or concern other runs.
     async fn show_event(&mut self, event: &ComparisonEvent) -> anyhow::Result<()> {
         let id = match event {
-            ComparisonEvent::Started { run } => *run,
+            ComparisonEvent::Started { run } | ComparisonEvent::LossesRepeated { run, .. } => *run,
             ComparisonEvent::StageDrawn {
                 run,
                 number,
@@ -123,10 +123,6 @@ impl Watcher<'_> {
                     self.runs.push(*run);
                     announcing::stage(*number, description);
                 }
-                *run
-            }
-            ComparisonEvent::LossesRepeated { run, count } => {
-                announcing::repeat(*count);
                 *run
             }
             ComparisonEvent::Reported { text } => {

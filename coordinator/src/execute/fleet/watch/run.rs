@@ -121,7 +121,7 @@ async fn print_until_end(
             });
             exit_code::INCOMPLETE.into()
         }
-        None => explain_end(client, request, run, results.figures.pass_at_1()).await,
+        None => explain_end(client, request, run, results.figures.pass_at_1().rate).await,
     };
     Ok(FollowedRun {
         code,
@@ -137,7 +137,7 @@ async fn explain_end(
     client: &CoordinatorConnection,
     request: &FleetRequest,
     run: &SeenRun,
-    pass_at_1: f64,
+    pass_at_1: Option<f64>,
 ) -> ExitCode {
     // Only an experiment's own command raises the budget of all of its runs, and the experiment's end says so.
     if let Some(unit) = run.state.needed_budget()

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use roundhouse_core::limits::pricing::{RunBudget, Spending};
 use roundhouse_core::runs::load::RunLoad;
-use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_results::analysis::tried_methods::TriedMethod;
 use roundhouse_storage::data_dir::STATE_DIR;
 use roundhouse_storage::single_run;
@@ -166,7 +165,7 @@ impl BackEnd for LocalBackEnd<'_> {
     /// when it is followed.
     fn start(&mut self, run: &mut PlannedLocalRun) -> anyhow::Result<()> {
         match self.open.take() {
-            Some(open) => self.start_among(open, run, Turn::AfterOpenRuns, RetryScope::All),
+            Some(open) => self.start_among(open, run, Turn::AfterOpenRuns),
             None => _ = self.server.switch_to(&run.request)?,
         }
         Ok(())
@@ -180,11 +179,7 @@ impl BackEnd for LocalBackEnd<'_> {
         if let Some(open) = &mut self.open {
             open.forget_early_failure();
         }
-        self.follow_or_start(run, RetryScope::All)
-    }
-
-    fn repeat_losses(&mut self, run: &PlannedLocalRun) -> anyhow::Result<Option<ExitCode>> {
-        self.follow_or_start(run, RetryScope::Losses)
+        self.follow_or_start(run)
     }
 
     fn stop_runs(&mut self) -> bool {
@@ -205,11 +200,7 @@ impl LocalBackEnd<'_> {
     }
 
     /// Follows the run whose turn it is, and first starts it unless it is open.
-    fn follow_or_start(
-        &mut self,
-        run: &PlannedLocalRun,
-        retry_scope: RetryScope,
-    ) -> anyhow::Result<Option<ExitCode>> {
+    fn follow_or_start(&mut self, run: &PlannedLocalRun) -> anyhow::Result<Option<ExitCode>> {
         if self.share_of(run).is_none() {
             // After Ctrl-C, the previous run may still have finished, with an ordinary exit code.
             if was_signalled() {
@@ -221,13 +212,13 @@ impl LocalBackEnd<'_> {
                 self.writes.explain_wait(previous, run);
             }
             if let Some(open) = self.open.take().or_else(|| self.prepare_overlap(run)) {
-                self.start_among(open, run, Turn::Now, retry_scope);
+                self.start_among(open, run, Turn::Now);
             }
         }
 
         let followed = match &mut self.open {
             Some(open) => open.follow_first(),
-            None => self.task_for(run, None, retry_scope)?.perform().map(Some),
+            None => self.task_for(run, None)?.perform().map(Some),
         };
         self.open.take_if(|open| open.is_empty());
 
@@ -263,23 +254,12 @@ impl LocalBackEnd<'_> {
             .ok()
     }
 
-    fn start_among(
-        &mut self,
-        mut open: OpenRuns,
-        run: &PlannedLocalRun,
-        turn: Turn,
-        retry_scope: RetryScope,
-    ) {
-        open.start(run, turn, |share| self.task_for(run, Some(share), retry_scope));
+    fn start_among(&mut self, mut open: OpenRuns, run: &PlannedLocalRun, turn: Turn) {
+        open.start(run, turn, |share| self.task_for(run, Some(share)));
         self.open = Some(open);
     }
 
-    fn task_for(
-        &mut self,
-        run: &PlannedLocalRun,
-        share: Option<RunShare>,
-        retry_scope: RetryScope,
-    ) -> anyhow::Result<RunTask> {
+    fn task_for(&mut self, run: &PlannedLocalRun, share: Option<RunShare>) -> anyhow::Result<RunTask> {
         let PlannedLocalRun { step, setup, .. } = run;
         let dir = &self.experiment.dir;
         let (remaining, overlong_tokens) = match &share {
@@ -307,7 +287,6 @@ impl LocalBackEnd<'_> {
             servers: setup.servers_with(server.as_deref()),
             command: self.experiment.command.clone(),
             approval: self.approval,
-            retry_scope,
             overlong_tokens,
             is_only_run: !self.has_several_runs,
             share,

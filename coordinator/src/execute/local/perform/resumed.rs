@@ -10,7 +10,6 @@ use roundhouse_core::Event;
 use roundhouse_core::record::{JobOutcome, JobRecord, RunRecord};
 use roundhouse_core::run::observed::ObservedFacts;
 use roundhouse_core::run::{ModelAt, RunSpec};
-use roundhouse_core::runs::retry_scope::RetryScope;
 use roundhouse_judge::language::Toolchain;
 use roundhouse_proto::shell::shell_path;
 use roundhouse_proto::{ApiFormat, JobKind};
@@ -128,8 +127,7 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
     }
 
     let spec = Arc::clone(&resumed.spec);
-    let retry_scope = run.part.map_or(RetryScope::All, |part| part.retry_scope);
-    let first_event = first_event(&resumed.state, &spec, stages, retry_scope)?;
+    let first_event = first_event(&resumed.state, &spec, stages)?;
     let setup = WorkerSetup {
         stages,
         python,
@@ -172,20 +170,12 @@ fn stored_spec(state: &PersistentState) -> anyhow::Result<Arc<RunSpec>> {
 }
 
 /// Returns the event that sets the run going again.
-fn first_event(
-    state: &PersistentState,
-    spec: &Arc<RunSpec>,
-    stages: Stages,
-    retry_scope: RetryScope,
-) -> anyhow::Result<Event> {
+fn first_event(state: &PersistentState, spec: &Arc<RunSpec>, stages: Stages) -> anyhow::Result<Event> {
     if !state.stored.runs.is_empty() {
         return Ok(match stages {
             // A retry would reopen the sessions that ended with an error.
             Stages::Judge => Event::ResumeRequested { run: spec.run },
-            Stages::Generate | Stages::Both => match retry_scope {
-                RetryScope::All => Event::RetryRequested { run: spec.run },
-                RetryScope::Losses => Event::LossRetryRequested { run: spec.run },
-            },
+            Stages::Generate | Stages::Both => Event::RetryRequested { run: spec.run },
         });
     }
 

@@ -75,6 +75,7 @@ pub(in crate::store) fn run_record(n: u128, slots: u32) -> RunRecord {
         source: None,
         shared_budget: None,
         needs_budget: false,
+        loss_repeats: Default::default(),
         repeated_unix_us: None,
         comparisons: None,
         library_lists: Vec::new(),

@@ -133,16 +133,16 @@ fn saved_score(summary: &SummaryDocument, texts: &Texts) -> String {
     } else {
         words.state_name(&summary.status)
     };
-    let Some(rate) = summary.shown_pass_at_1() else {
+    let Some(score) = summary.shown_pass_at_1() else {
         return format!("{}; {state}", words.no_score);
     };
 
-    if let Some(range) = summary.score_range() {
+    if let Some(range) = score.range {
         let [low, high] = [range.low, range.high].map(|bound| format!("{bound:.0}"));
         return format!("{}; {state}", fill(words.unfinished_range, &[&low, &high]));
     }
 
-    let mut text = format!("{rate:.1}%");
+    let mut text = format!("{:.1}%", score.lowest());
     if let Some(pass) = summary.pass_at_k.first() {
         text += &format!(" [{:.1}, {:.1}]", pass.low, pass.high);
     }

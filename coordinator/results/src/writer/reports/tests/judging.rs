@@ -90,7 +90,11 @@ fn judgeable_rate_leaves_pass_at_1_unchanged() {
     let head = &value["summary"];
     assert_eq!((&head["passed"], &head["total"]), (&json!(1), &json!(6)));
     let rate = 100.0 / 3.0;
-    assert_eq!(head["judgeable"], json!({"total": 3, "passed": 1, "rate": rate}));
+    let range = json!({"without_verdict": 1, "total": 3, "low": rate, "high": 2.0 * rate});
+    assert_eq!(
+        head["judgeable"],
+        json!({"total": 3, "passed": 1, "rate": null, "range": range})
+    );
     let of = Digest::compute(b"the quarantine");
     assert_eq!(
         head["provenance"]["quarantine"],
@@ -101,13 +105,13 @@ fn judgeable_rate_leaves_pass_at_1_unchanged() {
     assert_eq!(of_problems, [none, several, several, several, none, none]);
 
     let report = readable(&bytes);
-    let lines = "之间\n  - 可判题目通过率: 33.3% (1/3)\n  - 总耗时: ";
+    let lines = "没有判定\n  - 可判题目通过率: 33.3% – 66.7% (1/3)\n  - 总耗时: ";
     assert!(report.contains(lines), "{report}");
     assert_eq!(searched(&report).len(), 2);
     Arc::make_mut(&mut fixture.run.spec).lang = ReportLanguage::En;
     let report = readable(&summary_json(&fixture));
     let lines =
-        "between 16.67% and 50.00%\n  - Pass rate of judgeable problems: 33.3% (1/3)\n  - Total time: ";
+        "without a verdict\n  - Pass rate of judgeable problems: 33.3% – 66.7% (1/3)\n  - Total time: ";
     assert!(report.contains(lines), "{report}");
     assert_eq!(
         RunFigures::from_summary(&bytes).unwrap().figures.judgeable,
@@ -124,13 +128,14 @@ fn extended_data_set_also_scores_base_tests() {
     data_set.benchmark = data_set.rules_of_format().unwrap();
     let suites = &summary(&fixture)["summary"]["suites"];
     let rate = 100.0 / 6.0;
-    assert_eq!(suites["plus"], json!({"passed": 1, "total": 6, "rate": rate}));
+    let range = json!({"without_verdict": 2, "total": 6, "low": rate, "high": 50.0});
     assert_eq!(
-        suites["base"],
-        json!({"passed": 2, "total": 6, "rate": 2.0 * rate})
+        suites["plus"],
+        json!({"passed": 1, "total": 6, "rate": null, "range": range})
     );
+    assert_eq!(suites["base"]["range"]["low"], 2.0 * rate);
     let report = readable(&summary_json(&fixture));
-    let line = "  - 基础测试: 33.33% (2/6), 加上扩展测试: 16.67% (1/6)\n";
+    let line = "  - 基础测试: 33.33% – 66.67% (2/6), 加上扩展测试: 16.67% – 50.00% (1/6)\n";
     assert!(report.contains(line), "{report}");
     assert_eq!(searched(&report).len(), 2);
 }
@@ -153,7 +158,7 @@ fn judgeable_rate_handles_empty_and_full_quarantine() {
     assert!(readable(&summary_json(&all)).contains("可判题目通过率: 0.0% (0/0)\n"));
     // An empty quarantine list means that every problem can be judged.
     let none = quarantined(&[]);
-    assert!(readable(&summary_json(&none)).contains("可判题目通过率: 16.7% (1/6)\n"));
+    assert!(readable(&summary_json(&none)).contains("可判题目通过率: 16.7% – 50.0% (1/6)\n"));
 }
 
 #[test]

@@ -91,13 +91,7 @@ async fn cancelled_run_is_retried_after_a_restart() {
     updates(&mut bench, run).await;
     bench = bench.restarted().await;
     assert_eq!(loaded_n(&bench).await, 0);
-    let retried = bench
-        .control
-        .retry(v1::RetryRequest {
-            run: run.into(),
-            keeps_crashes: false,
-        })
-        .await;
+    let retried = bench.control.retry(v1::RetryRequest { run: run.into() }).await;
     assert_eq!(retried.unwrap().get_ref().problems_n, 2);
     bench = bench.restarted().await;
     assert_eq!(bench.get(run).await.unwrap().jobs_ready_n, 2);
@@ -198,10 +192,7 @@ async fn retried_run_copies_from_a_released_source() {
 
     bench
         .control
-        .retry(v1::RetryRequest {
-            run: copy.run.into(),
-            keeps_crashes: false,
-        })
+        .retry(v1::RetryRequest { run: copy.run.into() })
         .await
         .unwrap();
     updates(&mut bench, copy.run).await;

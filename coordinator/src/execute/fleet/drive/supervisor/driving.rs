@@ -89,15 +89,6 @@ impl StoredFacts for Attempt<'_> {
         wait_for(self.mandate.follow(id))?;
         Ok(Some(read_alone(&self.mandate.dir_of(id)?)?).filter(RunData::has_ended))
     }
-
-    fn repeat_count(&self, run: usize) -> u32 {
-        self.mandate
-            .comparison
-            .repeats
-            .get(&self.id(run))
-            .copied()
-            .unwrap_or(0)
-    }
 }
 
 impl Attempt<'_> {
@@ -180,10 +171,10 @@ impl Attempt<'_> {
             Command::DrawStage(wanted) => {
                 mandate.draw(&wanted, &mut self.stages[run - planned.len()], &self.planner)?;
             }
-            Command::Follow => driver.record_end(run, wait_for(self.follow(run))?),
-            Command::RepeatLosses(count) => {
-                wait_for(mandate.repeat_losses(self.id(run), count))?;
-                driver.record_end(run, wait_for(self.follow(run))?);
+            Command::Follow => {
+                let id = self.id(run);
+                self.rest.marks.insert(id, wait_for(mandate.follow(id))?);
+                driver.record_end(run, RunEnd::Settled);
             }
             Command::AwaitSample => wait_for(tokio::time::sleep(SAMPLE_POLL_INTERVAL)),
             Command::PlanStage(wanted) => {
@@ -221,18 +212,6 @@ impl Attempt<'_> {
             self.marks_at_skip.extend(mark.map(|mark| (id, mark)));
         }
         Ok(())
-    }
-
-    async fn follow(&mut self, run: usize) -> anyhow::Result<RunEnd> {
-        let id = self.id(run);
-        self.rest.marks.insert(id, self.mandate.follow(id).await?);
-
-        Ok(match self.mandate.view(id).await?.state {
-            RunState::Incomplete { .. } => RunEnd::Incomplete,
-            RunState::Active | RunState::Paused { .. } | RunState::Complete | RunState::Cancelled { .. } => {
-                RunEnd::Settled
-            }
-        })
     }
 
     async fn plan_stage(&mut self, wanted: &WantedStage) -> anyhow::Result<StageOutline> {

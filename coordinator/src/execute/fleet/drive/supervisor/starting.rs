@@ -14,7 +14,7 @@ use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::fleet::model_check::{SampleMix, confirm};
 use crate::execute::fleet::plan::stages::{DerivedStage, StagePlanner};
 use crate::execute::fleet::submit::upload::upload_and_submit;
-use crate::execute::fleet::submit::{continue_run, continue_source, repeat_losses};
+use crate::execute::fleet::submit::{continue_run, continue_source};
 use crate::plan::reasons;
 
 impl Mandate<'_> {
@@ -98,19 +98,6 @@ impl Mandate<'_> {
             };
             note_start(&turn, output.run, event).await
         })
-    }
-
-    /// Asks again for a run's lost samples. The count is stored first, so that a crash never adds a repeat.
-    pub(super) async fn repeat_losses(&self, run: RunId, count: u32) -> anyhow::Result<()> {
-        let turn = self.paid_turn().await?;
-        turn.store(|comparison| {
-            comparison.repeats.insert(run, count);
-        })
-        .await?;
-
-        repeat_losses(&self.client, run).await?;
-        turn.store(|comparison| comparison.add_event(ComparisonEvent::LossesRepeated { run, count }))
-            .await
     }
 
     /// Whether an earlier driver of this command has started a run.

@@ -227,7 +227,7 @@ impl<W: Write> ForegroundRun<'_, W> {
         let unfinished = unfinished(&summary.status, &retry);
         Ok(exit_code::for_run(
             unfinished,
-            figures.pass_at_1(),
+            figures.pass_at_1().rate,
             self.run.request.fail_under,
         ))
     }

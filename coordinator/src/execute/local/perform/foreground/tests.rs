@@ -83,7 +83,7 @@ fn paused_run_is_reported_as_unfinished() {
     drop(foreground);
     let out = String::from_utf8(out).unwrap();
     let has = |text: &str| out.contains(text);
-    assert!(has("Pass@1: 16.67% (1/6)") && has("REPORT.txt"), "{out}");
-    assert!(has("最终得分将在") && has("以上结果不是最终结果"), "{out}");
+    assert!(has("Pass@1: 16.67% – 50.00% (1/6)") && has("REPORT.txt"), "{out}");
+    assert!(has("个没有判定") && has("以上结果不是最终结果"), "{out}");
     assert!(!has("🎉") && !has("代码生成完成"), "{out}");
 }
