@@ -123,7 +123,7 @@ impl World {
         };
         let specs = BTreeMap::new();
         let mut coordinator = Coordinator::start(plan.timing, disk.stored(), &specs, now, &mut effects);
-        coordinator.enable_loss_repeats();
+        coordinator.enable_loss_repeats(&[]);
         let members = plan.members.iter().cloned();
         let workers: Vec<_> = (1..)
             .zip(members)
@@ -416,7 +416,7 @@ impl World {
             self.now(),
             effects,
         );
-        coordinator.enable_loss_repeats();
+        coordinator.enable_loss_repeats(&[]);
         coordinator
     }
 

@@ -101,7 +101,7 @@ pub struct RunMark {
     tokens: u64,
 }
 
-/// Why a comparison gets no further stages.
+/// Why a comparison gets no further stages or repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the messages describe the variants")]
@@ -131,6 +131,19 @@ pub enum RunChange {
     Prioritised(i8),
     /// It ends the comparison.
     Stopped(StopReason),
+}
+
+/// Returns the runs whose comparisons have all stopped. They finish, but repeat no lost sample.
+pub fn stopped_runs<'c>(comparisons: impl Iterator<Item = &'c Comparison>) -> BTreeSet<RunId> {
+    let mut stopped = BTreeSet::new();
+    let mut continuing = BTreeSet::new();
+    for comparison in comparisons {
+        match comparison.stop_reason() {
+            Some(_) => stopped.extend(comparison.all_runs()),
+            None => continuing.extend(comparison.all_runs()),
+        }
+    }
+    &stopped - &continuing
 }
 
 impl Comparison {

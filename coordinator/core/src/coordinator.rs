@@ -135,6 +135,8 @@ pub struct Coordinator {
     pub(crate) serves_many: bool,
     /// See [`Self::enable_loss_repeats`].
     pub(crate) repeats_losses: bool,
+    /// See [`crate::comparison::stopped_runs`].
+    pub(crate) stopped_comparison_runs: BTreeSet<RunId>,
     /// See [`Self::is_copying`].
     pub(crate) is_copying: bool,
     /// When the coordinator started.
@@ -297,7 +299,14 @@ impl Coordinator {
             }
             Event::HoldEnded { spec, spec_blob } => self.hold_ended(now, spec, spec_blob, effects),
             Event::HoldsReviewed { unattended } => self.holds_reviewed(now, &unattended, effects),
-            Event::ComparisonsChanged { run, blob } => self.comparisons_changed(run, blob, effects),
+            Event::ComparisonsChanged {
+                run,
+                blob,
+                stopped_runs,
+            } => {
+                self.stopped_comparison_runs = stopped_runs;
+                self.comparisons_changed(run, blob, effects);
+            }
             Event::RetryRequested { run } => self.retry_requested(now, run, effects),
             Event::CancelRequested { run, reason, cause } => {
                 self.cancel_requested(now, run, &reason, cause, effects);

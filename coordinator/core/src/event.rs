@@ -1,6 +1,7 @@
 //! Events: everything that can happen to the coordinator. Each is handled completely before the next.
 #![expect(missing_docs, reason = "a field without a doc is what its name says")]
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -54,7 +55,12 @@ pub enum Event {
     /// No driver is working towards the release of these held runs, but one is for each of the others.
     HoldsReviewed { unattended: Vec<RunId> },
     /// There is a new value for [`crate::record::RunRecord::comparisons`].
-    ComparisonsChanged { run: RunId, blob: Option<Digest> },
+    ComparisonsChanged {
+        run: RunId,
+        blob: Option<Digest>,
+        /// The new value of [`crate::comparison::stopped_runs`] for all comparisons.
+        stopped_runs: BTreeSet<RunId>,
+    },
     /// The user retries a run: problems that ended with an infrastructure error are attempted again. A run that was
     /// stopping continues, and a cancelled run is reopened.
     RetryRequested { run: RunId },

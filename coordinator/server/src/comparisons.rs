@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use roundhouse_core::Event;
-use roundhouse_core::comparison::{Comparison, RunChange, StopReason};
+use roundhouse_core::comparison::{Comparison, RunChange, StopReason, stopped_runs};
 use roundhouse_core::record::StoredRecords;
 use roundhouse_proto::{Digest, RunId};
 use roundhouse_storage::blobs::BlobStore;
@@ -211,8 +211,10 @@ impl LockedComparisons<'_> {
         let run = new.as_deref().unwrap_or(old).holding_run();
 
         let mut list = store.all();
-        list.retain(|other| other.holding_run() == run && other.number != old.number);
+        list.retain(|other| other.number != old.number);
         list.extend(new.clone());
+        let stopped_runs = stopped_runs(list.iter().map(Arc::as_ref));
+        list.retain(|other| other.holding_run() == run);
 
         let blobs = store.blobs.clone();
         let storing = blocking(move || {
@@ -222,7 +224,15 @@ impl LockedComparisons<'_> {
         let blob = storing.await?;
 
         // Nothing is awaited between these two changes, so a cancelled request makes both or neither.
-        send(&store.events, Event::ComparisonsChanged { run, blob }).await?;
+        send(
+            &store.events,
+            Event::ComparisonsChanged {
+                run,
+                blob,
+                stopped_runs,
+            },
+        )
+        .await?;
         match new {
             Some(new) => store.by_number.lock().insert(old.number, new),
             None => store.by_number.lock().remove(&old.number),

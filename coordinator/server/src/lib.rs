@@ -373,7 +373,7 @@ impl CoordinatorServer {
         let mut effects = Effects::default();
         let mut core = Coordinator::start(options.timing, state.stored, &specs, clock.now(), &mut effects);
         core.limit_calls(options.limits);
-        core.enable_loss_repeats();
+        core.enable_loss_repeats(&comparisons);
         if options.output_dir.is_some() {
             core.serve_many(clock.now(), &mut effects);
         }

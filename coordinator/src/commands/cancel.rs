@@ -146,7 +146,9 @@ async fn name_remaining_runs(client: &CoordinatorConnection, cancelled: &SeenRun
     let mut runs = list.runs;
     runs.retain(|run| run.subdirectory == cancelled.subdirectory && run.owner == cancelled.owner);
 
-    notice!("its comparison gets no further stages; any other run that has started still finishes");
+    notice!(
+        "its comparison gets no further stages or repeats; any other run that has started still finishes"
+    );
     if let Some(name) = &cancelled.subdirectory
         && cancelled.owner == list.caller
         && runs.iter().any(|run| run.state == RunState::Active)

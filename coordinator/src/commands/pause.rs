@@ -40,7 +40,7 @@ pub async fn run(args: &PauseArgs) -> anyhow::Result<ExitCode> {
     args.of.print(&after)?;
     if after.pauses_comparison() {
         notice!(
-            "its comparison gets no further stages for now; any other run that has started still finishes"
+            "its comparison gets no further stages or repeats for now; any other run that has started still finishes"
         );
     } else if after.state.is_over() {
         return Ok(already_over(&after));

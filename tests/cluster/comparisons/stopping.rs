@@ -36,7 +36,9 @@ fn pausing_or_cancelling_a_finished_run_stops_the_stages() {
     assert_eq!(study.finish(), BEFORE_STAGES + 2);
     assert_has(
         &study.command("status", 0),
-        &format!("stopped: the comparison gets no further stages, because run {method:.8} was cancelled"),
+        &format!(
+            "stopped: the comparison gets no further stages or repeats, because run {method:.8} was cancelled"
+        ),
     );
 
     study.submit("", 0);

@@ -84,7 +84,7 @@ impl From<StopReason> for Omission {
             StopReason::Renewed => "to follow the new comparison, repeat the command without `--new`",
         };
         Self::new(
-            format!("the comparison gets no further stages, because {reason}"),
+            format!("the comparison gets no further stages or repeats, because {reason}"),
             OmissionRemedy::Hint(hint.to_owned()),
         )
     }

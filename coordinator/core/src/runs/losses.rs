@@ -7,6 +7,7 @@ use roundhouse_proto::{ErrorCause, Failure, JobKind, LOSS_REPEATS_MAX, Notice, R
 use serde::{Deserialize, Serialize};
 
 use crate::clock::EventTime;
+use crate::comparison::{Comparison, stopped_runs};
 use crate::coordinator::Coordinator;
 use crate::effects::{Effects, ProgressEvent};
 use crate::runs::pipeline::{Run, RunMode};
@@ -47,16 +48,19 @@ impl RetryScope {
 }
 
 impl Coordinator {
-    /// Lets every run repeat its lost samples. A coordinator that only reads a store has no need for that.
-    pub fn enable_loss_repeats(&mut self) {
+    /// Lets runs repeat their lost samples. A coordinator that only reads a store has no need for that.
+    pub fn enable_loss_repeats(&mut self, comparisons: &[Comparison]) {
         self.repeats_losses = true;
+        self.stopped_comparison_runs = stopped_runs(comparisons.iter());
     }
 
     /// Reopens a run's lost jobs, if the job that has just been settled was the last of its stage.
     pub(crate) fn repeat_losses(&mut self, id: RunId, now: EventTime, effects: &mut Effects) {
+        if !self.repeats_losses || self.stopped_comparison_runs.contains(&id) {
+            return;
+        }
         let Some(run) = self.runs.get_mut(&id) else { return };
-        if !self.repeats_losses || run.is_over() || run.mode != RunMode::Running || run.record.pause.is_some()
-        {
+        if run.is_over() || run.mode != RunMode::Running || run.record.pause.is_some() {
             return;
         }
 

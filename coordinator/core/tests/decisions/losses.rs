@@ -13,7 +13,7 @@ use crate::spec::*;
 
 fn repeating(spec: &Arc<RunSpec>, sessions: u32, evaluations: u32) -> TestBench {
     let mut bench = TestBench::serving(spec, sessions, evaluations);
-    bench.coordinator.enable_loss_repeats();
+    bench.coordinator.enable_loss_repeats(&[]);
     bench
 }
 

@@ -74,7 +74,7 @@ pub(crate) async fn submit<'a>(
     let is_own = |run: &SeenRun| own.contains(&run.first_stage());
     if let Some(paused) = runs.iter().find(|run| run.pauses_comparison() && is_own(run)) {
         notice!(
-            "the comparison gets no further stages while run {} is paused",
+            "the comparison gets no further stages or repeats while run {} is paused",
             brief(paused.run)
         );
         client.hint_next_step(paused).await;
