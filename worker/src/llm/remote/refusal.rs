@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use roundhouse_proto::ApiFormat;
-use rules::{FLEX_UNAVAILABLE, GROQ_CUT_OFF, RULES, WEB_PAGE};
+use rules::{FLEX_UNAVAILABLE, GROQ_CUT_OFF, QUEUE_TIMEOUT, RULES, WEB_PAGE};
 use serde_json::{Map, Value};
 
 use super::adaptation::OptionalParameter;
@@ -299,7 +299,8 @@ impl ServerRefusal {
 
     /// Whether the vendor does not charge for a request with this error, even if its stream has begun.
     pub(super) fn is_free(&self) -> bool {
-        self.codes.iter().any(|code| code == FLEX_UNAVAILABLE)
+        let lacks_capacity = self.codes.iter().any(|code| code == FLEX_UNAVAILABLE);
+        lacks_capacity || self.message.to_ascii_lowercase().contains(QUEUE_TIMEOUT)
     }
 
     /// Returns the retry delay that the server requested.

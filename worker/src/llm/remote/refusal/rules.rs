@@ -52,6 +52,9 @@ pub(super) const GROQ_CUT_OFF: &str = "max completion tokens reached before gene
 /// OpenAI's error code for a flex tier without capacity. It may also arrive in a stream, without a status.
 pub(super) const FLEX_UNAVAILABLE: &str = "flex_unavailable";
 
+/// DeepSeek's words for a request that never left its queue. They arrive after the status 200, without a code.
+pub(super) const QUEUE_TIMEOUT: &str = "unable to start processing your request";
+
 /// Message fragments that refer to output tokens.
 const ANSWER_TOKENS: &[&str] = &[
     "completion",
@@ -281,6 +284,7 @@ pub(super) static RULES: &[RefusalRule] = &[
             "overloaded_error",
             "overloaded",
         ],
+        texts: &[QUEUE_TIMEOUT],
         meaning: RefusalKind::Throttled,
         ..ANY
     },

@@ -141,15 +141,22 @@ async fn token_limit_in_error_event_is_a_cut_off() {
 }
 
 #[tokio::test]
-async fn flex_shortage_in_a_stream_is_a_free_rate_limit() {
-    let shortage = || ScriptedResponse::ErrorInStream {
-        reply: Scripted::text(""),
-        error: json!({"code": "flex_unavailable", "message": "No capacity."}),
-    };
-    // Three errors of another kind would end the call.
-    let called = call([shortage(), shortage(), shortage(), ScriptedResponse::text("done")]).await;
-    let reply = called.reply(4);
-    assert_eq!((reply.text.as_str(), reply.unaccounted), ("done", 0));
+async fn shortage_in_a_stream_is_a_free_rate_limit() {
+    let flex = json!({"code": "flex_unavailable", "message": "No capacity."});
+    let queue_timeout = json!({"message": "We were unable to start processing your request within the 900-second timeout limit."});
+
+    for error in [flex, queue_timeout] {
+        let shortage = || ScriptedResponse::ErrorInStream {
+            reply: Scripted::text(""),
+            error: error.clone(),
+        };
+
+        // Three errors of another kind would end the call.
+        let called = call([shortage(), shortage(), shortage(), ScriptedResponse::text("done")]).await;
+
+        let reply = called.reply(4);
+        assert_eq!((reply.text.as_str(), reply.unaccounted), ("done", 0), "{error}");
+    }
 }
 
 #[tokio::test]
