@@ -174,20 +174,75 @@ fn baseline_reserves_by_the_answers_of_its_method() {
 #[test]
 #[ignore = "slow tier"]
 fn refused_second_limit_is_left_out() {
-    let volcengine = |request: &Request| {
+    let gateway = |request: &Request| {
         if request.body["max_completion_tokens"].is_u64() {
-            let message = "max_tokens and max_completion_tokens cannot be set at the same time";
+            let message = "The request is not valid.";
             return ScriptedResponse::refusal(400, "InvalidParameter", message);
         }
         dashscope(request)
     };
 
-    Bench::in_both_places(volcengine, |bench| {
+    Bench::in_both_places(gateway, |bench| {
         let output = bench.measure("--method direct --max-tokens 8192 --limit 2");
         assert_has(&output, &format!("{EXCEEDED}: 2 of 2"));
         assert_has(&output, "`max_completion_tokens` is left out");
         assert_eq!(bench.second_limits(), [None, Some(8_192), None]);
     });
+}
+
+#[test]
+fn server_that_takes_one_limit_gets_the_one_that_holds() {
+    let volcengine = |request: &Request| {
+        if request.body["max_tokens"].is_u64() && request.body["max_completion_tokens"].is_u64() {
+            let message = "max_tokens and max_completion_tokens cannot be set at the same time";
+            return ScriptedResponse::refusal(400, "InvalidParameter", message);
+        }
+        dashscope(request)
+    };
+    let lab = Lab::new(volcengine);
+
+    let output = lab.run("--method direct --max-tokens 8192", 0);
+
+    assert_has(&output, &format!("{EXCEEDED}: 1 of 3"));
+    assert_eq!(limit_fields(&lab.server), ["first", "both", "second", "second"]);
+}
+
+#[test]
+fn refusal_of_another_parameter_drops_no_limit() {
+    let model = |request: &Request| {
+        let prompt = request.prompt();
+        if prompt.contains("2. Double") && request.body["temperature"].is_number() {
+            return ScriptedResponse::refusal(400, "InvalidParameter", "temperature is not supported");
+        }
+        if prompt.contains("3. Double") {
+            return ScriptedResponse::refusal(400, "InvalidParameter", "top_k is out of range");
+        }
+        dashscope(request)
+    };
+    let lab = Lab::new(model);
+
+    lab.run("--method direct --max-tokens 8192 --model-option top_k=500", 3);
+
+    let fields = limit_fields(&lab.server);
+    assert_eq!(fields[..4], ["first", "both", "both", "both"]);
+    assert!(!fields[4..].contains(&"first"), "{fields:?}");
+}
+
+/// Says which of `max_tokens` and `max_completion_tokens` each sample's request has.
+fn limit_fields(server: &ModelServer) -> Vec<&'static str> {
+    let mut requests = server.requests();
+    requests.retain(|request| !request.is_check());
+
+    let describe = |request: &Request| {
+        let has = |field: &str| request.body[field].is_u64();
+        match (has("max_tokens"), has("max_completion_tokens")) {
+            (true, true) => "both",
+            (true, false) => "first",
+            (false, true) => "second",
+            (false, false) => "neither",
+        }
+    };
+    requests.iter().map(describe).collect()
 }
 
 #[test]

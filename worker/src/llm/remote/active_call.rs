@@ -295,12 +295,14 @@ impl<'a> ActiveCall<'a> {
             return Ok(true);
         }
 
-        // The worker does not remember this refusal, since it may depend on the limit or on the run's options.
-        if fault
-            .refusal()
-            .is_some_and(ServerRefusal::may_concern_second_limit)
-            && self.request.leave_out(OptionalParameter::SecondLimit).is_some()
+        if let Some(refusal) = fault.refusal()
+            && let Some(limit) = refusal.refused_limit(&self.request)
+            && self.request.leave_out(limit).is_some()
         {
+            // A refusal of the second limit is not remembered, since it may depend on its value or on the run's options.
+            if limit == OptionalParameter::FirstLimit {
+                model.remember(&call.model, |learnt| _ = learnt.without.insert(limit));
+            }
             return Ok(true);
         }
 

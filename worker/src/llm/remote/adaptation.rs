@@ -19,6 +19,8 @@ pub(super) const FEW_STOPS: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OptionalParameter {
     MaxTokens,
+    /// `max_tokens` beside `max_completion_tokens`.
+    FirstLimit,
     /// `max_completion_tokens` beside `max_tokens`.
     SecondLimit,
     Temperature,
@@ -69,6 +71,9 @@ impl OptionalParameter {
             Self::Seed => return left_out("seed"),
             Self::SecondLimit => return left_out("max_completion_tokens"),
             Self::MaxTokens => "`max_tokens` is sent as `max_completion_tokens`: the endpoint asks for it",
+            Self::FirstLimit => {
+                "`max_completion_tokens` replaces `max_tokens`: the endpoint takes only one of them"
+            }
             Self::Stream => "the answer came in one piece: the endpoint cannot stream it",
             Self::ManyStops => "the endpoint takes only four stop sequences; the worker applies the others",
             Self::Stop => "the endpoint takes no stop sequences; the worker applies them",

@@ -1,7 +1,8 @@
 //! Interprets error responses from model servers.
 //!
 //! [`ServerRefusal`] parses errors in all known formats. The `rules` module classifies error codes and messages, and
-//! the `tokens` module finds a `max_tokens` value that the server would accept.
+//! the `tokens` module finds a `max_tokens` value that the server would accept. `limit_fields` chooses between two
+//! limits.
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use serde_json::{Map, Value};
 
 use super::adaptation::OptionalParameter;
 
+mod limit_fields;
 mod rules;
 #[cfg(test)]
 mod tests;

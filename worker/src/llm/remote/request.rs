@@ -152,7 +152,7 @@ impl<'a> ModelRequest<'a> {
     }
 
     /// Returns all fields except the model and the prompt.
-    fn parameters(&self) -> JsonFields {
+    pub(super) fn parameters(&self) -> JsonFields {
         let mut fields = JsonFields::new();
         fields.insert("stream".to_owned(), self.is_stream().into());
 
@@ -234,12 +234,10 @@ impl<'a> ModelRequest<'a> {
     /// Stops sending a parameter that the server rejected, and returns the parameter that was dropped. Returns `None`
     /// if the request would not change, in which case a retry is pointless.
     pub(super) fn leave_out(&mut self, refused: OptionalParameter) -> Option<OptionalParameter> {
-        let can_omit = |parameter| self.sends(parameter) && self.depends_on(parameter);
-
         // Fewer stop sequences are better than none.
-        let parameter = if refused == OptionalParameter::Stop && can_omit(OptionalParameter::ManyStops) {
+        let parameter = if refused == OptionalParameter::Stop && self.can_omit(OptionalParameter::ManyStops) {
             OptionalParameter::ManyStops
-        } else if can_omit(refused) {
+        } else if self.can_omit(refused) {
             refused
         } else {
             return None;
@@ -247,6 +245,11 @@ impl<'a> ModelRequest<'a> {
 
         self.adaptation.without.insert(parameter);
         Some(parameter)
+    }
+
+    /// Whether the request has a parameter that it can do without.
+    pub(super) fn can_omit(&self, parameter: OptionalParameter) -> bool {
+        self.sends(parameter) && self.depends_on(parameter)
     }
 
     /// Whether omitting a parameter changes the request.

@@ -32,16 +32,7 @@ impl WireFormat for ChatFormat {
     }
 
     fn write_parameters(&self, request: &ModelRequest<'_>, fields: &mut JsonFields) {
-        if request.sends(OptionalParameter::MaxTokens) {
-            set(fields, "max_tokens", request.max_tokens);
-            if request.sends(OptionalParameter::SecondLimit)
-                && let Some(limit) = request.second_limit
-            {
-                set(fields, "max_completion_tokens", limit);
-            }
-        } else {
-            set(fields, "max_completion_tokens", request.max_tokens);
-        }
+        write_limits(request, fields);
         write_usage_and_seed(request, fields);
 
         match request.effort() {
@@ -112,6 +103,23 @@ struct TokenDelta {
     reasoning: Option<String>,
     refusal: (),
     tool_calls: (),
+}
+
+fn write_limits(request: &ModelRequest<'_>, fields: &mut JsonFields) {
+    if !request.sends(OptionalParameter::MaxTokens) {
+        set(fields, "max_completion_tokens", request.max_tokens);
+        return;
+    }
+
+    let second_limit = request
+        .second_limit
+        .filter(|_| request.sends(OptionalParameter::SecondLimit));
+    if second_limit.is_none() || request.sends(OptionalParameter::FirstLimit) {
+        set(fields, "max_tokens", request.max_tokens);
+    }
+    if let Some(limit) = second_limit {
+        set(fields, "max_completion_tokens", limit);
+    }
 }
 
 fn is_deepseek(endpoint: &Endpoint) -> bool {

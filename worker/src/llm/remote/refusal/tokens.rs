@@ -138,17 +138,6 @@ impl ServerRefusal {
         }
     }
 
-    /// Whether `max_completion_tokens` beside `max_tokens` may be the cause. Some servers allow only one of the two.
-    pub(in crate::llm::remote) fn may_concern_second_limit(&self) -> bool {
-        match self.meaning() {
-            RefusalKind::Lasting | RefusalKind::Unsupported(_) => true,
-            RefusalKind::TooManyTokens | RefusalKind::ContextLimit => {
-                self.message.contains("max_completion_tokens")
-            }
-            _ => false,
-        }
-    }
-
     /// Whether this is a rate limit, as opposed to an overload.
     pub(in crate::llm::remote) fn is_rate_limit(&self) -> bool {
         self.status == Some(429) && self.meaning() == RefusalKind::Throttled
