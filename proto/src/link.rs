@@ -291,6 +291,8 @@ pub enum WorkerMsg {
         needed_api: Option<ApiFormat>,
         /// The file in which the worker's copy of the method differs from the one that was submitted.
         edited_file: Option<String>,
+        /// The size of the server's context, if the session needs a larger one.
+        small_context: Option<u64>,
     },
     /// The worker has stopped the job that it held under this lease, and has discarded all of the job's data. Sent in
     /// reply to [`CoordMsg::Cancel`] and [`CoordMsg::Forget`], even if the lease is unknown.

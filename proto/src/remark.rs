@@ -32,8 +32,11 @@ pub enum Remark {
     ExceededLimit,
     /// The request had `max_completion_tokens` beside `max_tokens`.
     SecondLimit,
-    /// The call's prompt and answer have exceeded Ollama's context of this size.
+    /// The call's prompt and answer have exceeded Ollama's context of this size. Only the answer cache and the runs of
+    /// releases up to 0.9 keep such an answer.
     OutgrownContext { tokens: u64 },
+    /// Ollama's context of this size had no room for the answer. It is set aside, and its call waits for a larger context.
+    SpoiledByContext { tokens: u64 },
     /// Ollama's context is not known to have room for this raised limit.
     SmallContext { tokens: u64 },
     /// The server has read only this many tokens of the prompt, because its context is too small.
@@ -79,6 +82,11 @@ impl Remark {
     /// Whether this is [`Self::RaisedLimit`].
     pub fn is_raised_limit(&self) -> bool {
         matches!(self, Self::RaisedLimit { .. })
+    }
+
+    /// Whether the answer with this remark is set aside, so that its call is made again.
+    pub fn sets_aside(&self) -> bool {
+        self.is_raised_limit() || matches!(self, Self::SpoiledByContext { .. })
     }
 
     /// Whether this is [`Self::LoweredToFit`].
@@ -140,6 +148,11 @@ impl Display for Remark {
             Self::OutgrownContext { tokens } => write!(
                 f,
                 "an answer has outgrown Ollama's context of {} tokens",
+                thousands(*tokens)
+            ),
+            Self::SpoiledByContext { tokens } => write!(
+                f,
+                "an answer did not fit into Ollama's context of {} tokens, so its call is repeated once the context is larger",
                 thousands(*tokens)
             ),
             Self::SmallContext { tokens } => write!(

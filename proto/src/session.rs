@@ -603,10 +603,10 @@ impl SessionEvent {
         events.iter().filter(|event| event.is_answer())
     }
 
-    /// Counts the answered requests of a session. One that was repeated with a higher token limit counts once.
+    /// Counts the answered requests of a session. An answer that was set aside does not count.
     pub fn count_requests(events: &[Self]) -> usize {
         Self::answers_in(events)
-            .filter(|answer| !answer.has_raised_limit())
+            .filter(|answer| !answer.is_set_aside())
             .count()
     }
 

@@ -31,9 +31,26 @@ impl SessionSettings {
 }
 
 impl SessionEvent {
-    /// Whether this is a cut-off answer that made the run raise its limit. It is billed, but no method ever sees it.
+    /// Whether this is a cut-off answer that made the run raise its limit.
     pub fn has_raised_limit(&self) -> bool {
         matches!(self, Self::Said { remarks, .. } if remarks.iter().any(Remark::is_raised_limit))
+    }
+
+    /// Whether this is an answer that is billed, but that no method ever sees, because its call is made again.
+    pub fn is_set_aside(&self) -> bool {
+        matches!(self, Self::Said { remarks, .. } if remarks.iter().any(Remark::sets_aside))
+    }
+
+    /// Returns the size of the context, if this answer is set aside because it did not fit in.
+    pub fn spoiling_context(&self) -> Option<u64> {
+        let Self::Said { remarks, .. } = self else {
+            return None;
+        };
+
+        remarks.iter().find_map(|remark| match remark {
+            Remark::SpoiledByContext { tokens } => Some(*tokens),
+            _ => None,
+        })
     }
 
     /// Returns the output tokens of this answer, if it has exceeded its limit.

@@ -91,6 +91,10 @@ pub struct GenerateWork {
     pub settings: SessionSettings,
     /// The models whose calls start at [`SessionSettings::raised_limit`].
     pub raised_models: Vec<String>,
+    /// Whether an answer that outgrows Ollama's context is set aside.
+    pub pauses_for_context: bool,
+    /// The largest context that each of the run's models has outgrown, in tokens. Its calls need a larger one.
+    pub outgrown_contexts: BTreeMap<String, u64>,
     /// The events from earlier attempts, oldest first.
     pub resume: Vec<SessionEvent>,
     /// The test reports of rounds from earlier attempts, each as (round, program digest, encoded report).

@@ -410,6 +410,7 @@ impl Lab {
             is_outage: false,
             needed_api: None,
             edited_file: None,
+            small_context: None,
         };
         self.send(session.link, returned);
         self.free_slot(session);

@@ -374,6 +374,7 @@ impl Lab {
                     is_outage: false,
                     needed_api: None,
                     edited_file: None,
+                    small_context: None,
                 },
             ),
             CoordMsg::Cancel { lease, .. } => (lease.seq, WorkerMsg::Dropped { lease }),

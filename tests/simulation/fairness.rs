@@ -153,6 +153,7 @@ impl Lab {
                     let (reason, unaccounted, is_outage, needed_api) = (String::new(), 0, false, None);
                     replies.push(WorkerMsg::Nack {
                         edited_file: None,
+                        small_context: None,
                         lease,
                         reason,
                         unaccounted,

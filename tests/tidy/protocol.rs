@@ -14,7 +14,7 @@ const PROTOCOLS: [(u64, &str); 2] = [
     ),
     (
         7,
-        "48acafc4e25051ac0eef5936bda701e6a9168861e96de74b8b45c6932c786e5b",
+        "79463dd71d0ab59d8f91b5384aa1bd862e18ea36b51a1979b66fe9fbb80f4044",
     ),
 ];
 

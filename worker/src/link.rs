@@ -74,6 +74,8 @@ pub struct JobReturn {
     pub needed_api: Option<ApiFormat>,
     /// The file in which the method differs from the one that was submitted.
     pub edited_file: Option<String>,
+    /// The size of the server's context, if the session needs a larger one.
+    pub small_context: Option<u64>,
 }
 
 impl JobReturn {
@@ -84,6 +86,7 @@ impl JobReturn {
             unaccounted,
             is_outage: false,
             edited_file: None,
+            small_context: None,
             needed_api: None,
         }
     }
@@ -97,6 +100,7 @@ impl JobReturn {
             is_outage: self.is_outage,
             needed_api: self.needed_api,
             edited_file: self.edited_file,
+            small_context: self.small_context,
         }
     }
 }

@@ -29,12 +29,14 @@ pub mod endpoint;
 pub mod headers;
 pub mod key;
 pub mod models;
+pub mod outgrown;
 pub mod progress;
 pub mod protocol;
 pub mod reasoning;
 pub mod recorded;
 pub mod relayed;
 pub mod remote;
+mod repetition;
 pub mod retry;
 pub mod served;
 
@@ -266,6 +268,11 @@ impl ModelReply {
         self.finish == FinishReason::Length && is_early && (is_lowered || is_context_size(usage.total()))
     }
 
+    /// Whether the session must store this answer without using it, and make its call again.
+    pub(crate) fn is_set_aside(&self) -> bool {
+        self.remarks.iter().any(Remark::sets_aside)
+    }
+
     /// Creates a complete response that contains only `text`.
     pub fn from_text(text: String) -> Self {
         Self {
@@ -331,6 +338,14 @@ pub enum SessionInterruption {
         /// The number of tries that may have been charged.
         unaccounted: u32,
     },
+    /// An answer has outgrown Ollama's context, which is no larger yet. This does not count as a failed attempt at the job.
+    #[error("Ollama's context of {tokens} tokens is too small")]
+    SmallContext {
+        /// The size of the context that was outgrown.
+        tokens: u64,
+        /// The number of tries that may have been charged.
+        unaccounted: u32,
+    },
     /// The external method is no longer the one that was submitted. This does not count as a failed attempt at the job.
     #[error("the method's file `{}` was edited", file.name)]
     Edited {
@@ -356,6 +371,7 @@ impl SessionInterruption {
             Self::Withheld { unaccounted }
             | Self::KeyRefused { unaccounted, .. }
             | Self::Outage { unaccounted, .. }
+            | Self::SmallContext { unaccounted, .. }
             | Self::Edited { unaccounted, .. }
             | Self::Failed { unaccounted, .. } => unaccounted,
         }

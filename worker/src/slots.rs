@@ -53,6 +53,7 @@ use crate::link::notices::StderrSharing;
 use crate::link::{JobReturn, Link, VoidLease};
 use crate::llm::SessionInterruption;
 use crate::llm::models::ModelClients;
+use crate::llm::outgrown::OutgrownContexts;
 use crate::llm::reasoning::{RaisingModel, ReasoningFindings};
 use crate::llm::remote::RemoteModel;
 use crate::log::print_message;
@@ -111,11 +112,13 @@ impl From<SessionInterruption> for JobStop {
                 needed_api,
                 unaccounted,
             } => Self::Returned(JobReturn {
-                reason,
-                unaccounted,
                 is_outage: true,
-                edited_file: None,
                 needed_api,
+                ..JobReturn::new(reason, unaccounted)
+            }),
+            SessionInterruption::SmallContext { tokens, unaccounted } => Self::Returned(JobReturn {
+                small_context: Some(tokens),
+                ..JobReturn::new(interruption.to_string(), unaccounted)
             }),
             SessionInterruption::Withheld { unaccounted } => {
                 Self::Returned(JobReturn::new(interruption.to_string(), unaccounted))
@@ -307,6 +310,7 @@ impl JobResources {
             skip_cached_answers: work.skip_cached_answers,
             has_ended: has_ended.subscribe(),
             failed_tries: Mutex::new(work.failed_tries),
+            outgrown: OutgrownContexts::for_work(&work),
         };
         let raising = RaisingModel {
             model: connected,

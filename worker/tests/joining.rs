@@ -279,6 +279,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
             unaccounted: 0,
             is_outage: false,
             edited_file: None,
+            small_context: None,
             needed_api: None,
         })
     };
@@ -368,6 +369,7 @@ async fn interrupted_worker_finishes_call_and_returns_jobs() {
         unaccounted: 0,
         is_outage: false,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));
@@ -381,6 +383,7 @@ async fn interrupted_worker_finishes_call_and_returns_jobs() {
         unaccounted: 0,
         is_outage: false,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     };
     assert_eq!(next, Some(returned));
@@ -530,6 +533,7 @@ async fn child_worker_ignores_sigint_and_exits_with_parent() {
         unaccounted: 0,
         is_outage: false,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));

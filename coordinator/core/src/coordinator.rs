@@ -447,6 +447,7 @@ impl Coordinator {
                 is_outage,
                 needed_api,
                 edited_file,
+                small_context,
             } => {
                 let Some(id) = self.job_under(link, lease) else {
                     effects.send(link, CoordMsg::Forget { lease });
@@ -455,6 +456,9 @@ impl Coordinator {
 
                 if is_outage {
                     self.note_outage(now, &id, &reason, needed_api);
+                }
+                if let Some(tokens) = small_context {
+                    self.note_small_context(now, &id, tokens);
                 }
                 if let Some(file) = edited_file {
                     self.note_edit(link, &id, file);

@@ -363,6 +363,10 @@ pub struct RunSpec {
     /// comparison never change, or one side could think for longer.
     #[serde(default, skip_serializing_if = "is_default")]
     pub may_bound_reasoning: bool,
+    /// Whether an answer that outgrows Ollama's context is set aside, and pauses the run. The runs of releases up to 0.9
+    /// judge such an answer.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pauses_for_context: bool,
     /// The number of failed attempts after which a job fails permanently.
     pub attempts_max: u32,
     /// The data set.
@@ -435,6 +439,7 @@ impl RunSpec {
             round_limits_rule: LimitsRule::default(),
             judges_examples: false,
             may_bound_reasoning: false,
+            pauses_for_context: false,
             attempts_max: 3,
             data_set,
             quarantine: None,

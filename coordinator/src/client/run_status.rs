@@ -69,6 +69,13 @@ pub fn next_step(client: &CoordinatorConnection, run: &SeenRun) -> Option<String
             cause: PauseCause::EditedMethod,
             ..
         } => Some(StallReason::EDIT_HINT.to_owned()),
+        RunState::Paused {
+            cause: PauseCause::SmallContext,
+            ..
+        } => Some(format!(
+            "once Ollama's context is larger, the run continues within 15 minutes, or at once with `{}`",
+            command("retry")
+        )),
         // The warnings already explain what is wrong with the model or its key.
         RunState::Paused { .. } => Some(format!(
             "the run resumes automatically when a generation worker can use its model again; list the \

@@ -359,6 +359,7 @@ fn state_of(status: &v1::RunStatus) -> Option<RunState> {
                 v1::PauseCause::User => PauseCause::User,
                 // The stored status of a deleted run may lack the cause.
                 v1::PauseCause::NoModel | v1::PauseCause::Unspecified => PauseCause::NoModel,
+                v1::PauseCause::SmallContext => PauseCause::SmallContext,
                 v1::PauseCause::EditedMethod => PauseCause::EditedMethod,
                 v1::PauseCause::NoBudget => PauseCause::NoBudget { expected_cost: cost },
                 v1::PauseCause::Crashes => PauseCause::Crashes,

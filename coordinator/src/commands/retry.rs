@@ -6,6 +6,7 @@ mod failed;
 use std::process::ExitCode;
 
 use clap::Args;
+use roundhouse_core::views::status::PauseCause;
 use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::counted;
 use roundhouse_text::run_id::brief;
@@ -58,6 +59,11 @@ pub async fn run(args: &RetryArgs) -> anyhow::Result<ExitCode> {
     print_json_or(args.of.json, &output, &format!("{id} {retried}\n"))?;
 
     let name = brief(id);
+    if retried == 0 && run.state.pause_cause() == Some(PauseCause::SmallContext) {
+        note!("run {name} continues if Ollama's context is now larger");
+        hint_status(&client, id);
+        return Ok(ExitCode::SUCCESS);
+    }
     if retried == 0 {
         return Ok(nothing_to_do(format!("run {name} has no errors to retry")));
     }

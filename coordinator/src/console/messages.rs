@@ -330,6 +330,9 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
                  kept"
             )
         }
+        StallReason::SmallContext { tokens } => {
+            StallReason::context_hint(*tokens, &format!("then resume the run with `{resume}`"))
+        }
         StallReason::RepeatedFailure { .. } => format!(
             "fix the cause, then resume the run with `{resume}`; for another model, a changed method or other settings, \
              start a new run"

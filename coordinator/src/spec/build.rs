@@ -478,6 +478,7 @@ impl<'a> RunDraft<'a> {
             round_limits_rule: judging.limits_rule,
             judges_examples: layout.has_examples(),
             may_bound_reasoning: self.model_at != ModelAt::Offline && !is_compared,
+            pauses_for_context: self.model_at != ModelAt::Offline,
             evaluation: EvaluationSettings {
                 execution: options.judging.execution,
                 comparator: self.rules.comparator,

@@ -28,6 +28,7 @@ impl From<Remark> for v1::Remark {
             Remark::ExceededLimit => Fact::ExceededLimit(true),
             Remark::SecondLimit => Fact::SecondLimit(true),
             Remark::OutgrownContext { tokens } => Fact::OutgrownContext(tokens),
+            Remark::SpoiledByContext { tokens } => Fact::SpoiledByContext(tokens),
             Remark::SmallContext { tokens } => Fact::SmallContext(tokens),
             Remark::AnsweringModel { asked, reported } => Fact::AnsweringModel(v1::ModelNames {
                 asked: cut(asked),
@@ -69,6 +70,7 @@ impl TryFrom<v1::Remark> for Remark {
             Fact::ExceededLimit(_) => Self::ExceededLimit,
             Fact::SecondLimit(_) => Self::SecondLimit,
             Fact::OutgrownContext(tokens) => Self::OutgrownContext { tokens },
+            Fact::SpoiledByContext(tokens) => Self::SpoiledByContext { tokens },
             Fact::SmallContext(tokens) => Self::SmallContext { tokens },
             Fact::AnsweringModel(names) => Self::AnsweringModel {
                 asked: fields.reason("answering_model.asked", names.asked)?,

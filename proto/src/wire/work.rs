@@ -31,6 +31,8 @@ impl From<GenerateWork> for v1::GenerateWork {
             memory_limit_bytes: work.memory_limit_bytes,
             settings: Some(work.settings.into()),
             raised_models: work.raised_models,
+            pauses_for_context: work.pauses_for_context,
+            outgrown_contexts: work.outgrown_contexts.into_iter().map(Into::into).collect(),
             resume: work.resume.into_iter().map(Into::into).collect(),
             reports: work.reports.into_iter().map(Into::into).collect(),
             prompts: work.prompts.map(Into::into),
@@ -65,6 +67,8 @@ impl TryFrom<v1::GenerateWork> for GenerateWork {
             memory_limit_bytes: work.memory_limit_bytes,
             settings: fields.required("settings", work.settings)?,
             raised_models: fields.texts("raised_models", work.raised_models, SPEAKERS_MAX, NAME_MAX_BYTES)?,
+            pauses_for_context: work.pauses_for_context,
+            outgrown_contexts: fields.map("outgrown_contexts", work.outgrown_contexts, SPEAKERS_MAX)?,
             resume: fields.each("resume", work.resume, EVENTS_MAX)?,
             reports: fields.each("reports", work.reports, REPORTS_MAX)?,
             prompts: fields.optional_digest("prompts", work.prompts.as_ref())?,
@@ -90,6 +94,11 @@ impl TryFrom<v1::GenerateWork> for GenerateWork {
         })
     }
 }
+
+message!(OutgrownContext {
+    model: name,
+    tokens,
+} as (String, u64) => { (model, tokens) });
 
 message!(ProblemParts {
     question: digest,

@@ -1,5 +1,7 @@
 //! Tests of servers that count or limit tokens in their own way. Each runs on one machine and on a fleet.
 
+mod ollama;
+
 use roundhouse_tests::model_server::ReasoningVisibility;
 
 use super::*;
@@ -27,10 +29,7 @@ impl Bench {
     fn with_slots(slots: u32, model: fn(&Request) -> ScriptedResponse, test: impl Fn(&Self)) {
         let start_server = || {
             let server = ModelServer::start(model);
-            server.set_model_entries(&[
-                json!({"id": "m", "name": "m:latest", "context_length": 32_768}),
-                json!({"id": "thinker"}),
-            ]);
+            server.set_model_entries(&[json!({"id": "m"}), json!({"id": "thinker"})]);
             server
         };
 
@@ -264,61 +263,6 @@ fn highest_limit_for_the_text_does_not_cut_the_reasoning() {
         assert_has(&output, "(3/3)");
         assert_has(&output, &format!("{EXCEEDED}: 1 of 3"));
     });
-}
-
-/// Solves the first problem within its context, and goes on without its prompt in the others.
-fn ollama(request: &Request) -> ScriptedResponse {
-    let reply = if request.prompt().contains("1. Double") {
-        Reply::text(RIGHT).with_reasoning_tokens(9_000)
-    } else {
-        Reply::text("```python\nprint('another task')\n```").with_reasoning_tokens(THOUGHT)
-    };
-    ScriptedResponse::Reply(Reply {
-        fingerprint: Some("fp_ollama"),
-        ..reply
-    })
-}
-
-#[test]
-fn answers_beyond_ollamas_context_are_a_caveat() {
-    Bench::in_both_places(ollama, |bench| {
-        let output = bench.measure("--method direct");
-        assert_has(
-            &output,
-            "warning: Ollama's context may be too small for answers of 131,072 tokens",
-        );
-        assert_has(
-            &output,
-            "2 of 3 samples did not pass after an answer outgrew Ollama's context",
-        );
-
-        let fitting = bench.measure("--method direct --max-tokens 30000");
-        assert!(!fitting.contains("Ollama"), "{fitting}");
-    });
-}
-
-#[test]
-fn ollama_is_recognised_without_its_fingerprint() {
-    for api in ["responses", "messages"] {
-        let server = ModelServer::in_sequence([ScriptedResponse::Reply(
-            Reply::text("```python\nprint('another task')\n```").with_reasoning_tokens(THOUGHT),
-        )]);
-        server.set_model_entries(&[
-            json!({"id": "m", "owned_by": "library", "name": "m:latest", "context_length": 32_768}),
-        ]);
-        let place = TestDir::new();
-        write_inputs(&place);
-
-        let url = server.url();
-        let ran = place.shell(&format!(
-            "OPENAI_API_KEY=key coordinator run {FLAGS} --base-url {url} --api {api} --method direct --max-tokens 131072"
-        ));
-
-        assert_has(
-            &output_of(ran, 0),
-            "3 of 3 samples did not pass after an answer outgrew Ollama's context",
-        );
-    }
 }
 
 fn low_credit(request: &Request) -> ScriptedResponse {

@@ -353,6 +353,7 @@ impl Lab {
             link,
             WorkerMsg::Nack {
                 edited_file: None,
+                small_context: None,
                 lease,
                 reason,
                 unaccounted,

@@ -197,6 +197,7 @@ impl World {
                 unaccounted,
                 is_outage: false,
                 edited_file: None,
+                small_context: None,
                 needed_api: None,
             },
         });

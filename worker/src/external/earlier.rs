@@ -58,8 +58,10 @@ impl EarlierReplies {
         let mut arrivals = Vec::new();
         let mut calls = BTreeMap::new();
         for (event, paid_by) in &session.answers {
-            if !event.has_raised_limit()
+            if !event.is_set_aside()
                 && let Some((exchange, mut reply)) = read_answer(event, *paid_by, &load)
+                // Releases up to 0.9 did not set such an answer aside.
+                && reply.reply.spoiling_context().is_none()
                 && let Some((request, sent)) = identify(&exchange, &settings, session.sample)
             {
                 // The new request brings its own remarks.
@@ -118,7 +120,7 @@ impl EarlierReplies {
                 reply,
                 ..
             } = event
-                && !event.has_raised_limit()
+                && !event.is_set_aside()
             {
                 let exchange =
                     serde_json::from_slice(&blobs.fetch_uncached(*exchange).await?).map_err(failed)?;

@@ -104,8 +104,8 @@ enum CallStep {
     Announced(Vec<QueuedCall>),
     Answered(QueuedCall, Result<ModelReply, CallError>, Duration),
     Stored(CallId, ModelReply),
-    /// The answer that has raised the limit is stored, so its call can be made again.
-    LimitRaised(QueuedCall),
+    /// An answer that is set aside is stored, so its call can be made again.
+    SetAside(QueuedCall),
     /// The program that this client reported is stored.
     Reported(Client),
 }
@@ -359,7 +359,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
                 }
             }
             CallStep::Stored(id, answer) => self.calls.finish(id, Ok(answer)),
-            CallStep::LimitRaised(call) => self.queued.push_front(call),
+            CallStep::SetAside(call) => self.queued.push_front(call),
             CallStep::Reported(client) => drop(client.send(json_reply(&serde_json::json!({})))),
         }
         Ok(())
@@ -421,8 +421,8 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             estimated_tokens: answer.estimated_tokens(),
         };
 
-        let next_step = if answer.has_raised_limit() {
-            CallStep::LimitRaised(queued)
+        let next_step = if answer.is_set_aside() {
+            CallStep::SetAside(queued)
         } else {
             self.answer_count += 1;
             CallStep::Stored((request.key, *occurrence), answer)

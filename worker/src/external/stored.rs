@@ -61,7 +61,7 @@ impl StoredSteps {
         blobs: &BlobClient,
     ) -> Result<Self, Failure> {
         let mut steps = Self::default();
-        for event in events.iter().filter(|event| !event.has_raised_limit()) {
+        for event in events.iter().filter(|event| !event.is_set_aside()) {
             match event {
                 SessionEvent::Said {
                     reply,

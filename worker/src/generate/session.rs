@@ -14,7 +14,7 @@
 //! they come first in every test run. After a round without tests, the examples are run separately.
 //!
 //! Invariants: each event is emitted before the step that depends on it. Each round with a program has exactly one
-//! `RoundEnd`. Each turn gets at most two responses, apart from one that raises the limit (see [`crate::llm::reasoning`]).
+//! `RoundEnd`. Each turn gets at most two responses, apart from those that are [set aside](Remark::sets_aside).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -304,6 +304,7 @@ impl GenerationSession {
         if let Some(completion) = &self.task.completion {
             (_, reply.finish) = completion.cut(&reply.text, reply.finish);
         }
+        let is_set_aside = reply.is_set_aside();
         self.is_repeating = reply.has_raised_limit();
         let estimated_tokens = reply.estimated_tokens();
         let answer = self.without_thinking(&reply.text);
@@ -341,7 +342,7 @@ impl GenerationSession {
             estimated_tokens,
         });
 
-        if self.is_repeating {
+        if is_set_aside {
             return Ok(());
         }
 

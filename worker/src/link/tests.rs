@@ -461,6 +461,7 @@ fn nack(seq: u64) -> WorkerMsg {
         unaccounted: 2,
         is_outage: false,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     }
 }

@@ -130,6 +130,8 @@ pub struct CachingModel<'a, M> {
     pub checkpoint: Option<CheckpointStamp>,
     /// The size of the server's context. Responses that had more or less room are not reused.
     pub context_tokens: Option<u64>,
+    /// A context that Ollama's is known to exceed. Responses that did not fit into so small a one are not reused.
+    pub outgrown_context: Option<u64>,
     /// The zero-based sample number.
     pub sample: u32,
     /// Whether cached responses are ignored and overwritten.
@@ -177,6 +179,13 @@ impl<M> CachingModel<'_, M> {
         (room != earlier_room).then(|| format!("context {room}"))
     }
 
+    /// Whether `reply` was spoiled by a smaller context than the current one. In the same context it must stay, since drawing
+    /// it again would favour short answers.
+    fn has_more_room_than(&self, reply: &ModelReply) -> bool {
+        let contexts = reply.spoiling_context().zip(self.outgrown_context);
+        contexts.is_some_and(|(spoiling, exceeded)| spoiling <= exceeded)
+    }
+
     /// Returns the key of the call for the current weights, and its answer if there is one.
     ///
     /// The first weights to answer a call keep its plain key, which is also the key in older caches.
@@ -198,7 +207,7 @@ impl<M> CachingModel<'_, M> {
     /// Returns the cached answer to exactly this call, if it `is_usable`.
     async fn reuse(&self, call: &ModelCall, is_usable: impl Fn(&CachedAnswer) -> bool) -> Option<ModelReply> {
         let (cache_key, cached) = self.look_up(call).await;
-        let cached = cached.filter(is_usable)?;
+        let cached = cached.filter(|cached| is_usable(cached) && !self.has_more_room_than(&cached.reply))?;
 
         let mut reply = cached.reply.clone();
         if reply.finish == FinishReason::Length && reply.remarks.iter().any(Remark::is_lowered_to_fit) {
@@ -413,6 +422,7 @@ mod tests {
                 checkpoint: None,
                 context_tokens: Some(context_tokens),
                 sample: 0,
+                outgrown_context: None,
                 skip_cached_answers: false,
             };
             replies.push(caching_model.call(&ask().with_limit(32_768)).await.unwrap().text);
@@ -428,6 +438,7 @@ mod tests {
         let model = CountingModel::default();
         let send_call = async |origin: &str, sample: u32, ask: ModelCall| {
             let caching_model = CachingModel {
+                outgrown_context: None,
                 skip_cached_answers: false,
                 weights: ReportedModel::default(),
                 checkpoint: None,
@@ -512,6 +523,7 @@ mod tests {
             (stamp("second", 0), "3"),
         ] {
             let caching_model = CachingModel {
+                outgrown_context: None,
                 skip_cached_answers: false,
                 weights: ReportedModel::default(),
                 checkpoint,
@@ -531,6 +543,7 @@ mod tests {
         let answers = AnswerCache::open(temp.path()).unwrap();
         let model = CountingModel::default();
         let caching_model = CachingModel {
+            outgrown_context: None,
             skip_cached_answers: false,
             weights: ReportedModel::default(),
             checkpoint: None,

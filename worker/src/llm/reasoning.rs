@@ -74,7 +74,7 @@ impl ModelCall {
 }
 
 impl ModelReply {
-    /// Whether the session must set this answer aside, and make its call again.
+    /// Whether this answer has made the run raise its limit.
     pub(crate) fn has_raised_limit(&self) -> bool {
         self.remarks.iter().any(Remark::is_raised_limit)
     }

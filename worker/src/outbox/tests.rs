@@ -78,6 +78,7 @@ fn restarted(lease: LeaseId) -> WorkerMsg {
         unaccounted: 1,
         is_outage: false,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     }
 }
@@ -484,6 +485,7 @@ async fn job_is_returned_after_last_ack() {
         unaccounted: 3,
         is_outage: false,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     };
     assert!(outbox.change(|messages| messages.close(lease(1), Some(&nack))));

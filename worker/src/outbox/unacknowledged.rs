@@ -189,6 +189,7 @@ impl PendingMessages {
                 unaccounted: 1,
                 is_outage: false,
                 edited_file: None,
+                small_context: None,
                 needed_api: None,
             });
             lease_messages.file = Some(StoredFile {

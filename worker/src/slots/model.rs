@@ -11,6 +11,7 @@ use super::JobResources;
 use crate::generate::reference::ReferenceModel;
 use crate::link::call_permits::{FleetGate, FleetPass};
 use crate::llm::answers::CachingModel;
+use crate::llm::outgrown::OutgrownContexts;
 use crate::llm::protocol::ProtocolModel;
 use crate::llm::remote::{GatedModel, RemoteModel};
 use crate::llm::{CallError, CallGate, CallWithheld, LanguageModel, ModelCall, ModelReply};
@@ -47,26 +48,12 @@ pub(super) struct ConnectedModel<'a> {
     pub(super) has_ended: watch::Receiver<bool>,
     /// See [`CallGate::take_failed_tries`].
     pub(super) failed_tries: Mutex<Option<FailedTries>>,
+    pub(super) outgrown: OutgrownContexts,
 }
 
 impl<'a> ConnectedModel<'a> {
-    fn with_protocol<M>(&self, model: M, server: &'a RemoteModel) -> ProtocolModel<'a, M> {
-        ProtocolModel {
-            model,
-            server,
-            settings: self.settings,
-        }
-    }
-}
-
-impl LanguageModel for ConnectedModel<'_> {
-    async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
-        let server = match self.model {
-            SessionModel::Reference(model) => return model.call(call).await,
-            SessionModel::Recorded(model) => return model.call(call).await,
-            SessionModel::Remote(model) => model,
-        };
-
+    /// Returns the cached answer to `call`, or else a new one.
+    async fn ask(&self, server: &'a RemoteModel, call: &ModelCall) -> Result<ModelReply, CallError> {
         let gate = SessionGate {
             fleet: self.slots.link.gate(self.lease),
             failed_tries: &self.failed_tries,
@@ -86,10 +73,37 @@ impl LanguageModel for ConnectedModel<'_> {
             weights: models.required_weights(server, &call.model).await,
             checkpoint: models.required_checkpoint(server),
             context_tokens: models.required_context(server, &call.model).await,
+            outgrown_context: self.outgrown.largest(&call.model),
             sample: self.sample,
             skip_cached_answers: self.skip_cached_answers,
         };
         self.with_protocol(caching, server).call(call).await
+    }
+
+    fn with_protocol<M>(&self, model: M, server: &'a RemoteModel) -> ProtocolModel<'a, M> {
+        ProtocolModel {
+            model,
+            server,
+            settings: self.settings,
+        }
+    }
+}
+
+impl LanguageModel for ConnectedModel<'_> {
+    async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
+        let server = match self.model {
+            SessionModel::Reference(model) => return model.call(call).await,
+            SessionModel::Recorded(model) => return model.call(call).await,
+            SessionModel::Remote(model) => model,
+        };
+
+        if let Some(outgrown) = self.outgrown.largest(&call.model) {
+            server.require_larger_context(call, outgrown).await?;
+        }
+
+        let mut reply = self.ask(server, call).await?;
+        self.outgrown.review(&call.model, &mut reply);
+        Ok(reply)
     }
 }
 

@@ -1,6 +1,6 @@
 //! A mock coordinator that accepts worker connections and serves blobs over TCP.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -341,6 +341,8 @@ pub(crate) fn session(seq: u64, endpoint: Option<&str>) -> JobGrant {
             file_records: Vec::new(),
             failed_tries: None,
             raised_models: Vec::new(),
+            pauses_for_context: false,
+            outgrown_contexts: BTreeMap::new(),
             has_driver: false,
             has_statement_rule: false,
             parts: None,

@@ -129,6 +129,7 @@ async fn unacknowledged_reply_survives_when_worker_is_killed() {
         unaccounted: 1,
         is_outage: false,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));

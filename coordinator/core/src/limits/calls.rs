@@ -273,11 +273,14 @@ impl Coordinator {
     }
 
     /// Whether a run must not make further calls. This is the case if the run is stopping, its budget is exhausted, or
-    /// its model is unavailable.
+    /// its model is unavailable or needs a larger context.
     fn makes_no_call(&self, run: &Run) -> bool {
         run.budget_reached().is_some()
             || run.mode != RunMode::Running
-            || matches!(self.outage(run), Some(StallReason::NoAnswer { .. }))
+            || matches!(
+                self.outage(run),
+                Some(StallReason::NoAnswer { .. } | StallReason::SmallContext { .. })
+            )
     }
 
     /// Returns the number of billed answers that a run is waiting for. This includes calls in flight and answers that

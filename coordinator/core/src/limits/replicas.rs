@@ -73,6 +73,17 @@ impl Coordinator {
         }
     }
 
+    /// Records that a session needs a larger context than the `tokens` that its server has.
+    pub(crate) fn note_small_context(&mut self, now: EventTime, id: &JobId, tokens: u64) {
+        if let Some(run) = self.runs.get_mut(&id.run)
+            && let Some(server) = run.replica_in(&self.fleet, id)
+        {
+            let stall = StallReason::SmallContext { tokens };
+            run.outages
+                .note(ReplicaId::from_offer(server), stall, now.monotonic_ms);
+        }
+    }
+
     /// Records that a session ended with an error that a retry would not fix.
     pub(crate) fn note_failed_session(&mut self, now: EventTime, id: &JobId, reason: &str) {
         if let Some(run) = self.runs.get_mut(&id.run)
@@ -312,13 +323,14 @@ impl Coordinator {
     /// Returns why a run should not call a replica, and when it may try the replica again despite that.
     fn fault(&self, now: EventTime, run: &Run, offer: &EndpointOffer) -> Option<(ReplicaFault, u64)> {
         let id = ReplicaId::from_offer(offer);
-        if let Some(StallReason::NoAnswer { reason, .. } | StallReason::RepeatedFailure { reason }) =
-            run.outages.reason(id)
-        {
-            let fault = ReplicaFault::Unavailable {
-                reason: reason.clone(),
+        if let Some(outage) = run.outages.reason(id) {
+            let reason = match outage {
+                StallReason::NoAnswer { reason, .. } | StallReason::RepeatedFailure { reason } => {
+                    reason.clone()
+                }
+                other => other.to_string(),
             };
-            return Some((fault, u64::MAX));
+            return Some((ReplicaFault::Unavailable { reason }, u64::MAX));
         }
 
         let models = run.spec.session.models();

@@ -67,7 +67,8 @@ pub(crate) enum RunMode {
 /// Why an unfinished run is suspended. A suspended run has no leased jobs and starts none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum IdleReason {
-    /// The model is unavailable because no API key works, no server responds, every session fails, or the method was edited.
+    /// The model is unavailable because no API key works, no server responds, the context is too small, every session
+    /// fails, or the method was edited.
     NoModel(StallReason),
     /// A user paused the run. See [`RunRecord::pause`].
     Paused,

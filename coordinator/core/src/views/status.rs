@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use roundhouse_proto::amounts::thousands;
 use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::{
-    ApiFormat, CancelCause, Digest, Failure, Isolation, KeyRefusal, Language, MethodId, Role, RunId, Usage,
-    WorkerId,
+    ApiFormat, CancelCause, Digest, Failure, Isolation, KeyRefusal, Language, MethodId, REASONING_MAX_TOKENS,
+    Role, RunId, Usage, WorkerId,
 };
 use strum::IntoStaticStr;
 
@@ -54,6 +55,9 @@ pub enum StallReason {
         /// The API format that the model needs, if the server has indicated that the run is using the wrong one.
         needed_api: Option<ApiFormat>,
     },
+    /// An answer has outgrown Ollama's context, which is no larger yet.
+    #[error("Ollama's context of {} tokens is too small for the model's answers", thousands(*tokens))]
+    SmallContext { tokens: u64 },
     /// Several consecutive sessions ended with an error. `reason` is the most recent error.
     #[error("several problems in a row failed: {reason}")]
     RepeatedFailure { reason: String },
@@ -103,12 +107,23 @@ impl StallReason {
     pub const EDIT_HINT: &str =
         "undo the edit, and the run goes on by itself; or repeat its command to measure the new version";
 
-    /// Whether this reason suspends the run until an API key works, a server responds, or an edit is undone.
+    /// Says what to do about a [`Self::SmallContext`] of `tokens`. `next` says how the run then continues.
+    pub fn context_hint(tokens: u64, next: &str) -> String {
+        let larger = tokens.saturating_mul(2).max(REASONING_MAX_TOKENS.into());
+        format!(
+            "restart Ollama with `OLLAMA_CONTEXT_LENGTH={larger}` or more, {next}; if the model allows no larger context, \
+             start a new run with a `--max-tokens` that fits beside the prompt"
+        )
+    }
+
+    /// Whether this reason suspends the run until an API key works, a server responds or has a larger context, or an edit
+    /// is undone.
     pub fn is_pause(&self) -> bool {
         matches!(
             self,
             Self::NoKey { .. }
                 | Self::NoAnswer { .. }
+                | Self::SmallContext { .. }
                 | Self::RepeatedFailure { .. }
                 | Self::EditedMethod { .. }
         )
@@ -188,7 +203,7 @@ impl RunState {
     pub fn resumes_by_itself(&self) -> bool {
         matches!(
             self.pause_cause(),
-            Some(PauseCause::NoModel | PauseCause::EditedMethod)
+            Some(PauseCause::NoModel | PauseCause::SmallContext | PauseCause::EditedMethod)
         )
     }
 
@@ -205,6 +220,7 @@ impl RunState {
             PauseCause::Crashes
             | PauseCause::User
             | PauseCause::NoModel
+            | PauseCause::SmallContext
             | PauseCause::EditedMethod
             | PauseCause::Unjudged
             | PauseCause::Source => None,
@@ -274,6 +290,8 @@ pub enum PauseCause {
     User,
     /// The run's model is unavailable.
     NoModel,
+    /// An answer has outgrown Ollama's context, and the run waits for a larger one.
+    SmallContext,
     /// The run's external method was edited, and the run waits until that is undone.
     EditedMethod,
     /// The run's budget is exhausted.

@@ -137,6 +137,7 @@ fn unaccounted_calls_of_returned_session_are_counted() {
             unaccounted: 3,
             is_outage: false,
             edited_file: None,
+            small_context: None,
             needed_api: None,
         },
     };

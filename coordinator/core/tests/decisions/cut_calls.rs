@@ -184,6 +184,7 @@ fn short_worker_replaces_one_whose_server_is_down() {
         unaccounted: 0,
         is_outage: true,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     };
     let effects = bench.on(Event::Received {

@@ -486,6 +486,8 @@ pub(crate) fn session_work(spec: &RunSpec, problem: u32) -> GenerateWork {
         file_records: Vec::new(),
         failed_tries: None,
         raised_models: Vec::new(),
+        pauses_for_context: false,
+        outgrown_contexts: BTreeMap::new(),
         has_driver: false,
         has_statement_rule: false,
         parts: None,

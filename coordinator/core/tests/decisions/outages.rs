@@ -35,6 +35,7 @@ fn outage_because(of: LeaseId, reason: &str, needed_api: Option<ApiFormat>) -> E
             unaccounted: 0,
             is_outage: true,
             edited_file: None,
+            small_context: None,
             needed_api,
         },
     }
@@ -53,6 +54,31 @@ fn sessions_of(effects: &roundhouse_core::Effects) -> usize {
         .iter()
         .filter(|write| format!("{write:?}").contains("Leased"))
         .count()
+}
+
+#[test]
+fn small_context_pauses_the_run_until_it_is_retried() {
+    let mut bench = TestBench::asking(&asking(1), 1);
+    let msg = WorkerMsg::Nack {
+        lease: lease(1),
+        reason: "too small".to_owned(),
+        unaccounted: 0,
+        is_outage: false,
+        edited_file: None,
+        small_context: Some(4_096),
+        needed_api: None,
+    };
+
+    bench.on(Event::Received { link: LinkId(1), msg });
+    assert_eq!(sessions_of(&bench.on(credit(1, Role::Gen, 1))), 0);
+    bench.on(Event::Ticked);
+    bench.pass(5_000);
+    bench.on(Event::Ticked);
+    assert_eq!(state(&bench, 1).pause_cause(), Some(PauseCause::SmallContext));
+
+    bench.on(Event::RetryRequested { run: run_numbered(1) });
+    bench.on(Event::Ticked);
+    assert_eq!(state(&bench, 1), RunState::Active);
 }
 
 #[test]

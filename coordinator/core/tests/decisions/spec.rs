@@ -369,6 +369,7 @@ pub(crate) fn given_back(link: u64, lease: LeaseId, reason: &str) -> Event {
             unaccounted,
             is_outage: false,
             edited_file: None,
+            small_context: None,
             needed_api: None,
         },
     }

@@ -81,7 +81,7 @@ fn costly_answers(sample: &ProblemSummary) -> Vec<Answer<'_>> {
 }
 
 fn answers_of(sample: &ProblemSummary) -> impl Iterator<Item = Answer<'_>> {
-    let received = sample.events.iter().filter(|event| !event.has_raised_limit());
+    let received = sample.events.iter().filter(|event| !event.is_set_aside());
     received.filter_map(Answer::from_event)
 }
 

@@ -11,6 +11,11 @@ impl RepeatedCalls {
 
         let mut repeated = Self::default();
         for pair in run.problems.iter().flat_map(|problem| problem.events.windows(2)) {
+            // A spoiled answer was no chance, and the answer before it has counted any repeat.
+            if pair[0].spoiling_context().is_some() {
+                continue;
+            }
+
             if pair[0].has_raised_limit() {
                 repeated.total += 1;
                 repeated.with_more_tokens += 1;

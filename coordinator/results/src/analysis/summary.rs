@@ -492,6 +492,7 @@ fn count_cut_off_answers(run: &RunSummary) -> usize {
     run.problems
         .iter()
         .flat_map(|problem| &problem.events)
+        .filter(|event| event.spoiling_context().is_none())
         .filter(|event| matches!(event, SessionEvent::Said { finish, .. } if *finish == FinishReason::Length))
         .count()
 }
@@ -522,7 +523,9 @@ fn status(status: &RunState) -> String {
         RunState::Complete => "complete".to_owned(),
         RunState::Paused { cause, reason } => match cause {
             PauseCause::User => format!("incomplete (paused {reason})"),
-            PauseCause::NoModel | PauseCause::EditedMethod => format!("incomplete (paused: {reason})"),
+            PauseCause::NoModel | PauseCause::SmallContext | PauseCause::EditedMethod => {
+                format!("incomplete (paused: {reason})")
+            }
             PauseCause::Budget { .. }
             | PauseCause::NoBudget { .. }
             | PauseCause::Crashes

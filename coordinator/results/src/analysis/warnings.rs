@@ -132,7 +132,7 @@ fn beyond_token_limit(run: &RunSummary) -> Option<SessionWarning> {
     })
 }
 
-/// Counts the samples that may have failed because the model lost its prompt.
+/// Counts the samples that may have failed because the model lost its prompt. Only releases up to 0.9 judged those.
 fn beyond_context(run: &RunSummary) -> Option<SessionWarning> {
     let samples = run
         .problems
@@ -146,7 +146,7 @@ fn beyond_context(run: &RunSummary) -> Option<SessionWarning> {
 pub(super) fn has_lost_prompt(sample: &ProblemSummary) -> bool {
     let is_about_context = |remark: &Remark| matches!(remark, Remark::OutgrownContext { .. });
     let has_outgrown = |event: &SessionEvent| matches!(event, SessionEvent::Said { remarks, .. } if remarks.iter().any(is_about_context));
-    let mut received = sample.events.iter().filter(|event| !event.has_raised_limit());
+    let mut received = sample.events.iter().filter(|event| !event.is_set_aside());
     !sample.outcome.is_pass() && received.any(has_outgrown)
 }
 

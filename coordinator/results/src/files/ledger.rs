@@ -40,6 +40,9 @@ struct LedgerEntry<'a> {
     lost: bool,
     /// Whether the response was reused instead of being paid for again.
     reused: bool,
+    /// Whether the response was set aside, because the context was too small for it.
+    #[serde(skip_serializing_if = "is_default")]
+    spoiled: bool,
     usage: Option<Usage>,
     usd: Option<Money>,
     duration_ms: Option<u64>,
@@ -96,6 +99,7 @@ fn answers<'a>(
                 calls: 1,
                 usage: *usage,
                 reused: *reused,
+                spoiled: event.spoiling_context().is_some(),
                 usd,
                 duration_ms: Some(*duration_ms),
                 caller,
@@ -183,7 +187,8 @@ pub(crate) fn cost(
 }
 
 /// Returns what it costs to draw a sample. The cost of a program that was given to the run is unknown. The highest
-/// of the price windows applies, so that a comparison does not depend on the time of day.
+/// of the price windows applies, so that a comparison does not depend on the time of day. An answer that a small context has
+/// spoiled is no cost of the method.
 pub(crate) fn sample_cost(spec: &RunSpec, problem: &ProblemSummary) -> SampleCost {
     if problem.events.is_empty() {
         return SampleCost::default();
@@ -191,7 +196,7 @@ pub(crate) fn sample_cost(spec: &RunSpec, problem: &ProblemSummary) -> SampleCos
 
     let mut tokens = Some(0.0);
     let mut usd = (!spec.calls.prices.is_empty()).then(Money::default);
-    for (_, line) in answers(spec, problem) {
+    for (_, line) in answers(spec, problem).filter(|(_, line)| !line.spoiled) {
         tokens = tokens
             .zip(line.usage)
             .map(|(sum, usage)| sum + usage.total() as f64);

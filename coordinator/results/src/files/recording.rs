@@ -348,7 +348,7 @@ impl RecordingPlan {
             };
             written.sessions += 1;
 
-            let mut cut_off_usage = None;
+            let mut set_aside_usage = None;
             for (line, text) in (1..).zip(transcript.lines()) {
                 let mut call: TranscriptCall =
                     serde_json::from_str(text).map_err(|source| RecordingError::Transcript {
@@ -356,16 +356,16 @@ impl RecordingPlan {
                         line,
                         source,
                     })?;
-                if call.has_raised_limit() {
-                    cut_off_usage = call.usage;
-                    continue;
-                }
-
                 call.usage = call
                     .usage
                     .into_iter()
-                    .chain(cut_off_usage.take())
+                    .chain(set_aside_usage.take())
                     .reduce(Usage::plus);
+                if call.is_set_aside() {
+                    set_aside_usage = call.usage;
+                    continue;
+                }
+
                 let speaker_model = self.head.model_for.get(&call.speaker);
                 call.model = speaker_model.unwrap_or(&self.head.model).clone();
 
@@ -407,14 +407,14 @@ struct TranscriptCall {
 }
 
 impl TranscriptCall {
-    /// Whether the answer was set aside, because it made the run raise its limit.
-    fn has_raised_limit(&self) -> bool {
+    /// Whether the answer was set aside, and its call was made again.
+    fn is_set_aside(&self) -> bool {
         match &self.typed_remarks {
-            Some(remarks) => remarks.iter().any(Remark::is_raised_limit),
+            Some(remarks) => remarks.iter().any(Remark::sets_aside),
             None => self
                 .remarks
                 .iter()
-                .any(|sentence| old_sentences::remark(sentence).is_raised_limit()),
+                .any(|sentence| old_sentences::remark(sentence).sets_aside()),
         }
     }
 }

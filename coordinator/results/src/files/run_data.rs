@@ -102,6 +102,8 @@ struct LedgerLine {
     calls: u64,
     #[serde(default)]
     lost: bool,
+    #[serde(default)]
+    spoiled: bool,
     usage: Option<Usage>,
     usd: Option<f64>,
     duration_ms: Option<u64>,
@@ -145,7 +147,7 @@ struct CallSpending {
 
 impl CallSpending {
     fn add(&mut self, line: &LedgerLine) {
-        if !line.lost {
+        if !line.lost && !line.spoiled {
             self.add_answer(line);
         }
 

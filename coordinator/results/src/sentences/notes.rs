@@ -68,6 +68,10 @@ fn chinese_remark(remark: &Remark) -> Option<String> {
         Remark::OutgrownContext { tokens } => {
             format!("有回答超出了 Ollama 的上下文 ({} 个 token)", thousands(*tokens))
         }
+        Remark::SpoiledByContext { tokens } => format!(
+            "有回答超出了 Ollama 的上下文 ({} 个 token), 该调用将在上下文增大后重发",
+            thousands(*tokens)
+        ),
         Remark::SmallContext { tokens } => format!(
             "Ollama 的上下文可能容纳不下 {} 个 token 的回答, 而上下文一旦用满, 模型就会丢失题目; 请提高 `OLLAMA_CONTEXT_LENGTH`, 或设置一个放得下的 `--max-tokens`",
             thousands(*tokens)

@@ -44,6 +44,8 @@ fn grant(seq: u64, resume: Vec<SessionEvent>) -> JobGrant {
             file_records: Vec::new(),
             failed_tries: None,
             raised_models: Vec::new(),
+            pauses_for_context: false,
+            outgrown_contexts: BTreeMap::new(),
             has_driver: false,
             has_statement_rule: false,
             parts: None,
@@ -276,6 +278,7 @@ async fn worker_messages_fit_in_records() {
             unaccounted: 0,
             is_outage: false,
             edited_file: None,
+            small_context: None,
             needed_api: None,
         },
     ] {

@@ -74,7 +74,8 @@ oneof! {
         outage,
         needed_api: known_name,
         edited_file: optional(reason),
-    }) => { WorkerMsg::Nack { lease, reason, unaccounted, is_outage: outage, needed_api, edited_file } },
+        small_context,
+    }) => { WorkerMsg::Nack { lease, reason, unaccounted, is_outage: outage, needed_api, edited_file, small_context } },
     Dropped(Dropped { lease: required }),
     Goodbye(Goodbye { reason: reason }),
 }

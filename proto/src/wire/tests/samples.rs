@@ -249,6 +249,7 @@ pub(super) fn remarks() -> Vec<Remark> {
         Remark::ExceededLimit,
         Remark::SecondLimit,
         Remark::OutgrownContext { tokens: 5 },
+        Remark::SpoiledByContext { tokens: 8 },
         Remark::SmallContext { tokens: 6 },
         Remark::AnsweringModel {
             asked: "a".to_owned(),
@@ -380,6 +381,8 @@ pub(super) fn generate() -> GenerateWork {
         file_records: vec![Digest([42; 32])],
         failed_tries: Some(FAILED_TRIES),
         raised_models: vec!["m".to_owned()],
+        pauses_for_context: true,
+        outgrown_contexts: [("m".to_owned(), 4_096)].into(),
         has_driver: true,
         has_statement_rule: true,
         parts: Some(Box::new(crate::ProblemParts {
@@ -612,6 +615,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
             unaccounted: 5,
             is_outage: true,
             edited_file: Some("prompt.txt".to_owned()),
+            small_context: Some(4_096),
             needed_api: Some(crate::ApiFormat::Responses),
         },
         WorkerMsg::Dropped { lease },

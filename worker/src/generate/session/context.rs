@@ -59,6 +59,7 @@ impl GenerationSession {
     /// Fails if the first prompt left too little space in the context for the coder to write a program.
     pub fn check_context_space(&self, reply: &ModelReply) -> Result<(), SessionError> {
         if let Some(usage) = reply.usage
+            && !reply.is_set_aside()
             && self.awaits_first_program()
             && reply.was_cut_by_context(self.task.settings.sampling.max_tokens)
             && !self.has_program(reply)

@@ -215,7 +215,7 @@ impl GenerationSession {
         }
 
         self.is_repeating = event.has_raised_limit();
-        if self.is_repeating {
+        if event.is_set_aside() {
             return Ok(());
         }
 

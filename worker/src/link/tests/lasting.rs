@@ -132,6 +132,7 @@ async fn request_to_adopt_unknown_job_is_refused() {
         unaccounted: 0,
         is_outage: false,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));
@@ -197,6 +198,7 @@ async fn restarted_worker_resends_messages_then_returns_job() {
         unaccounted: 1,
         is_outage: false,
         edited_file: None,
+        small_context: None,
         needed_api: None,
     };
     assert_eq!(side.receive().await, Some(nack));

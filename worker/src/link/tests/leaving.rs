@@ -1,5 +1,7 @@
 //! Tests of a worker that disconnects, either on its own or because the coordinator drains it.
 
+use std::collections::BTreeMap;
+
 use super::*;
 
 #[tokio::test]
@@ -149,6 +151,8 @@ fn session(seq: u64) -> JobGrant {
             file_records: Vec::new(),
             failed_tries: None,
             raised_models: Vec::new(),
+            pauses_for_context: false,
+            outgrown_contexts: BTreeMap::new(),
             has_driver: false,
             has_statement_rule: false,
             parts: None,

@@ -5,6 +5,7 @@
 mod checks;
 mod keys;
 mod learnt;
+mod ollama;
 mod orders;
 mod raised_limits;
 mod refusals;

@@ -57,6 +57,8 @@ impl RunFingerprints {
             prompt_set: _,
             // This only enforces the token limit. An answer that has exceeded it says so, also in a copy.
             may_bound_reasoning: _,
+            // This changes no request. An outgrown answer that an older run has judged says so, also in a copy.
+            pauses_for_context: _,
             // Observed facts never change an id.
             observed: _,
             checked_models: _,

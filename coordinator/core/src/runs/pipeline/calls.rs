@@ -34,6 +34,8 @@ pub(crate) struct RunCallTotals {
     pub(super) broken_tries: u32,
     /// The models whose limit an answer has raised, even a copied one.
     pub(super) raised_models: BTreeSet<String>,
+    /// The largest context that an answer of each model has outgrown, even a copied one.
+    pub(super) outgrown_contexts: BTreeMap<String, u64>,
     /// The models of which an answer has exceeded its limit, even a copied one.
     pub(super) unbounded_models: BTreeSet<String>,
     remarks: BTreeSet<Remark>,
@@ -79,6 +81,10 @@ impl RunCallTotals {
         if event.has_raised_limit() {
             self.raised_models.insert(model.to_owned());
         }
+        if let Some(tokens) = event.spoiling_context() {
+            let largest = self.outgrown_contexts.entry(model.to_owned()).or_default();
+            *largest = tokens.max(*largest);
+        }
         if event.overlong_answer_tokens().is_some() {
             self.unbounded_models.insert(model.to_owned());
         }
@@ -87,7 +93,7 @@ impl RunCallTotals {
         }
 
         self.answer_count += 1;
-        if !reused && !event.has_raised_limit() {
+        if !reused && !event.is_set_aside() {
             self.paid_answers += 1;
         }
         self.broken_tries = self.broken_tries.saturating_add(*unaccounted);

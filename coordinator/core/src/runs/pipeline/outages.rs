@@ -1,5 +1,5 @@
-//! Tracks the servers that a run's sessions have found unusable, either because they do not respond or because every
-//! session fails on them.
+//! Tracks the servers that a run's sessions have found unusable, because they do not respond, their context is too
+//! small, or every session fails on them.
 //!
 //! Outages are tracked per run, so that one run's unknown model name does not stop other runs. They are not stored, so
 //! sessions rediscover them after a restart.
@@ -32,7 +32,7 @@ pub(crate) struct OutageTracker {
 
 #[derive(Debug)]
 struct ServerOutage {
-    /// The reason for the latest outage: `NoAnswer` or `RepeatedFailure`.
+    /// The reason for the latest outage: `NoAnswer`, `SmallContext` or `RepeatedFailure`.
     reason: StallReason,
     /// The number of consecutive outages.
     count: u32,

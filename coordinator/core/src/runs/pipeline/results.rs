@@ -263,6 +263,9 @@ impl Run {
             IdleReason::NoModel(stall @ StallReason::EditedMethod { .. }) => {
                 (PauseCause::EditedMethod, stall.to_string())
             }
+            IdleReason::NoModel(stall @ StallReason::SmallContext { .. }) => {
+                (PauseCause::SmallContext, stall.to_string())
+            }
             IdleReason::NoModel(stall) => (PauseCause::NoModel, stall.to_string()),
             IdleReason::Paused => {
                 let reason = self.record.pause.as_ref().map(UserPause::to_string);

@@ -1,5 +1,7 @@
 //! Builds the work item that a worker receives with a job.
 
+use std::collections::BTreeMap;
+
 use roundhouse_proto::{
     CaseRules, EvaluateWork, GenerateWork, JobId, JobKind, ProblemSpec, SessionEvent, StatementRule,
     TestSeparation, TesterMode, Work,
@@ -46,6 +48,8 @@ impl RunSpec {
             skip_cached_answers: self.parent.is_some(),
             records_files: self.method_version.is_some(),
             raised_models: Vec::new(),
+            pauses_for_context: self.pauses_for_context,
+            outgrown_contexts: BTreeMap::new(),
             earlier_replies: None,
             source: None,
             file_records: Vec::new(),
@@ -88,6 +92,7 @@ impl Run {
             source: self.record.source,
             file_records: self.edits.records(),
             raised_models: self.calls.raised_models.iter().cloned().collect(),
+            outgrown_contexts: self.calls.outgrown_contexts.clone(),
             earlier_replies: version.and_then(|version| version.earlier_replies.get(&id.problem).copied()),
             ..self.spec.session_work(spec)
         })

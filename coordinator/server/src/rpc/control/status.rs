@@ -107,6 +107,7 @@ fn pause_cause(state: &RunState) -> v1::PauseCause {
         PauseCause::Crashes => v1::PauseCause::Crashes,
         PauseCause::Source => v1::PauseCause::Source,
         PauseCause::NoModel => v1::PauseCause::NoModel,
+        PauseCause::SmallContext => v1::PauseCause::SmallContext,
         PauseCause::EditedMethod => v1::PauseCause::EditedMethod,
         PauseCause::NoBudget { .. } => v1::PauseCause::NoBudget,
         PauseCause::Budget {
@@ -231,6 +232,7 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
         StallReason::NoAnswer { .. } => {
             "the run continues automatically when the model is available again".to_owned()
         }
+        StallReason::SmallContext { tokens } => StallReason::context_hint(*tokens, "and the run continues automatically"),
         StallReason::RepeatedFailure { .. } => {
             "fix the cause, then retry the errors with `coordinator retry`; for another model, a changed method or \
              other settings, cancel the run and submit a new one"

@@ -166,6 +166,7 @@ fn invalid_field_in_worker_message_is_named() {
         (
             Msg::Nack(v1::Nack {
                 edited_file: None,
+                small_context: None,
                 lease: None,
                 reason: String::new(),
                 unaccounted: 0,
@@ -177,6 +178,7 @@ fn invalid_field_in_worker_message_is_named() {
         (
             Msg::Nack(v1::Nack {
                 edited_file: None,
+                small_context: None,
                 lease,
                 reason: long(REASON_MAX_BYTES),
                 unaccounted: 0,
@@ -188,6 +190,7 @@ fn invalid_field_in_worker_message_is_named() {
         (
             Msg::Nack(v1::Nack {
                 edited_file: None,
+                small_context: None,
                 lease,
                 reason: String::new(),
                 unaccounted: 1 << 32,

@@ -41,6 +41,7 @@ fn with_cache<'a>(model: &'a RemoteModel, answers: &'a AnswerCache) -> impl Lang
         checkpoint: None,
         context_tokens: None,
         sample: 0,
+        outgrown_context: None,
         skip_cached_answers: false,
     }
 }

@@ -62,7 +62,11 @@ async fn outcome(status: u16, body: &str, headers: &[(&str, &str)]) -> (&'static
         Ok(_) => "answered",
         Err(
             CallError::BudgetReached
-            | CallError::Interrupted(SessionInterruption::Withheld { .. } | SessionInterruption::Edited { .. }),
+            | CallError::Interrupted(
+                SessionInterruption::Withheld { .. }
+                | SessionInterruption::SmallContext { .. }
+                | SessionInterruption::Edited { .. },
+            ),
         ) => "something else",
     };
     let slows_down = ends

@@ -120,7 +120,7 @@ impl<W: Write> ForegroundRun<'_, W> {
                 notice!("the run has stopped: {reason}");
                 hint!("{}", messages::crash_hint(resume));
             }
-            PauseCause::NoModel | PauseCause::EditedMethod => {
+            PauseCause::NoModel | PauseCause::SmallContext | PauseCause::EditedMethod => {
                 notice!("the run is paused: {reason}");
                 let servers = self.setup.servers.as_slice();
                 let next = match &self.no_model {
