@@ -317,10 +317,9 @@ fn method_sees_only_errors_it_can_remedy() {
         _ => ScriptedResponse::refusal(400, "bad", "no such luck"),
     });
     run(&place, &server, &["--method-calls", "2", "--max-tokens", "8"], 3);
-    assert_eq!(
-        observed(&place),
-        [json!(["context_length_exceeded", "too_many_calls"])]
-    );
+    // The run repeats its lost sample three times.
+    let errors = json!(["context_length_exceeded", "too_many_calls"]);
+    assert_eq!(observed(&place), vec![errors; 4]);
     let message = summary(&place)["results"][0]["error"]["message"].to_string();
     assert!(message.contains("no such luck"), "{message}");
 }

@@ -73,7 +73,9 @@ fn broken_checker_uses_up_the_attempts() {
     run_function(&place, &answering(""), "--comparator checker:check.py", 3);
 
     assert_eq!(summary(&place)["summary"]["errors"], 1);
-    assert_eq!(fs::read_to_string(place.path().join("starts")).unwrap(), "xxx");
+    // The run repeats its lost sample three times, each with three attempts.
+    let starts = fs::read_to_string(place.path().join("starts")).unwrap();
+    assert_eq!(starts, "xxx".repeat(4));
 }
 
 #[test]

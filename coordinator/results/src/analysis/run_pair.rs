@@ -234,7 +234,7 @@ impl RunPair {
             is_baseline_open: !run_a.has_ended(),
             has_samples: runs.map(RunData::has_samples),
             lacks_public_verdicts: summaries[0].lacks_public_verdicts(),
-            has_no_verdict: !run_b.rows.iter().any(SampleTableRow::is_scored),
+            has_no_verdict: !run_b.rows.iter().any(|row| row.result.has_verdict()),
         })
     }
 }
