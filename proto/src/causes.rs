@@ -55,10 +55,10 @@ pub struct KeyRefusal {
 }
 
 impl KeyRefusal {
-    /// Creates a refusal with the cause [`KeyRefusalCause::Key`].
-    pub fn new(reason: impl Into<String>) -> Self {
+    /// Creates a refusal from its cause and the endpoint's message.
+    pub fn new(cause: KeyRefusalCause, reason: impl Into<String>) -> Self {
         Self {
-            cause: KeyRefusalCause::Key,
+            cause,
             reason: reason.into(),
         }
     }

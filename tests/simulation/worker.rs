@@ -12,7 +12,8 @@ use roundhouse_core::{Event, LinkId};
 use roundhouse_proto::link::{CpuLimits, EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{
-    Failure, Isolation, JobId, JobKind, KeyRefusal, Language, LeaseId, Payload, ProcessId, Role, SessionEvent,
+    Failure, Isolation, JobId, JobKind, KeyRefusal, KeyRefusalCause, Language, LeaseId, Payload, ProcessId,
+    Role, SessionEvent,
 };
 
 use crate::simulation::plan::PlannedWorker;
@@ -218,7 +219,7 @@ impl Worker {
             unusable: self
                 .unusable
                 .contains(name)
-                .then(|| KeyRefusal::new("401: the key is refused")),
+                .then(|| KeyRefusal::new(KeyRefusalCause::Key, "401: the key is refused")),
             server: None,
             command: None,
             has_key: false,

@@ -6,7 +6,7 @@ mod restarts;
 use std::process::Stdio;
 
 use roundhouse_proto::link::{CoordMsg, EndpointOffer, WorkerMsg};
-use roundhouse_proto::{GenerationOutcome, KeyRefusal, Role, SessionEvent, Speaker};
+use roundhouse_proto::{GenerationOutcome, KeyRefusal, KeyRefusalCause, Role, SessionEvent, Speaker};
 use roundhouse_tests::model_server::{ModelServer, Reply, ScriptedResponse};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -264,7 +264,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
         ),
         "{events:?}"
     );
-    let refusal = KeyRefusal::new("401 Unauthorized: no such key: ***");
+    let refusal = KeyRefusal::new(KeyRefusalCause::Key, "401 Unauthorized: no such key: ***");
     assert_eq!(
         next,
         Some(WorkerMsg::EndpointUnusable {

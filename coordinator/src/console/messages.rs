@@ -442,7 +442,7 @@ mod tests {
             (
                 StallReason::NoKey {
                     endpoint,
-                    refusal: roundhouse_proto::KeyRefusal::new("401"),
+                    refusal: roundhouse_proto::KeyRefusal::new(roundhouse_proto::KeyRefusalCause::Key, "401"),
                 },
                 "fix the key of `deepseek` in `DEEPSEEK_API_KEY`, then resume the run with \
                  `coordinator run --resume d`; the answers so far are kept",

@@ -3,7 +3,7 @@
 use roundhouse_core::Event;
 use roundhouse_proto::link::{JobResult, WorkerMsg};
 use roundhouse_proto::{
-    Audit, Failure, FailureClass, JobId, JobKind, KeyRefusal, LeaseId, SessionEvent, Usage,
+    Audit, Failure, FailureClass, JobId, JobKind, KeyRefusal, KeyRefusalCause, LeaseId, SessionEvent, Usage,
 };
 
 use super::World;
@@ -134,7 +134,7 @@ impl World {
                     link,
                     msg: WorkerMsg::EndpointUnusable {
                         endpoint,
-                        refusal: KeyRefusal::new(reason),
+                        refusal: KeyRefusal::new(KeyRefusalCause::Key, reason),
                     },
                 });
             }

@@ -13,8 +13,8 @@ use roundhouse_proto::link::{CoordMsg, JobResult, RunningLease};
 use roundhouse_proto::wire::v1;
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{
-    CaseRules, Comparator, Digest, EvaluateWork, FailureClass, JobId, JobKind, Language, Limits, Role, RunId,
-    TaskType, Work, WorkerId,
+    CaseRules, Comparator, Digest, EvaluateWork, FailureClass, JobId, JobKind, KeyRefusalCause, Language,
+    Limits, Role, RunId, TaskType, Work, WorkerId,
 };
 use roundhouse_runtime::CoordinatorAddress;
 use roundhouse_runtime::access::CoordinatorAccess;
@@ -169,7 +169,7 @@ fn serve(socket: &Path, links: mpsc::Sender<MockConnection>, gate: Arc<Semaphore
 fn offer(unusable: Option<&str>) -> EndpointOffer {
     EndpointOffer {
         name: "far".to_owned(),
-        unusable: unusable.map(KeyRefusal::new),
+        unusable: unusable.map(|reason| KeyRefusal::new(KeyRefusalCause::Key, reason)),
         server: None,
         command: None,
         has_key: false,
@@ -450,7 +450,7 @@ async fn releasing_excess_jobs_frees_no_slots() {
 fn unusable() -> WorkerMsg {
     WorkerMsg::EndpointUnusable {
         endpoint: "far".to_owned(),
-        refusal: KeyRefusal::new("401"),
+        refusal: KeyRefusal::new(KeyRefusalCause::Key, "401"),
     }
 }
 
@@ -472,7 +472,10 @@ async fn disabled_endpoint_is_reported_before_returning_job() {
     let mut side = bench.next_link().await;
     side.welcome().await;
     bench.grant(&side, 1..2).await;
-    bench.link.disable_endpoint("far", &KeyRefusal::new("401")).await;
+    bench
+        .link
+        .disable_endpoint("far", &KeyRefusal::new(KeyRefusalCause::Key, "401"))
+        .await;
     bench
         .link
         .return_job(lease(1), JobReturn::new("401".to_owned(), 2))
@@ -499,7 +502,10 @@ async fn disabled_endpoint_is_reported_first_after_reconnect() {
     };
     assert_eq!(hello.endpoints, [offer(None)]);
     // Disable the endpoint after the hello message is sent, but before the welcome message opens the connection.
-    bench.link.disable_endpoint("far", &KeyRefusal::new("401")).await;
+    bench
+        .link
+        .disable_endpoint("far", &KeyRefusal::new(KeyRefusalCause::Key, "401"))
+        .await;
     bench
         .link
         .return_job(lease(1), JobReturn::new("401".to_owned(), 2))

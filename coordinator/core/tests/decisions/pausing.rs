@@ -7,7 +7,7 @@ use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::{PauseCause, RunState, StallReason};
 use roundhouse_core::views::summary::ProblemOutcome;
 use roundhouse_core::{Command, CoordinatorTimeouts, Event, ProgressEvent};
-use roundhouse_proto::{JobId, KeyRefusal, Role, SessionEvent};
+use roundhouse_proto::{JobId, KeyRefusal, KeyRefusalCause, Role, SessionEvent};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -17,7 +17,7 @@ const REASON: &str = "the endpoint `local` refuses every worker's key: 401 Unaut
 fn no_key() -> StallReason {
     StallReason::NoKey {
         endpoint: "local".to_owned(),
-        refusal: KeyRefusal::new("401 Unauthorized"),
+        refusal: KeyRefusal::new(KeyRefusalCause::Key, "401 Unauthorized"),
     }
 }
 

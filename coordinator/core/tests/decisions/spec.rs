@@ -8,9 +8,9 @@ use roundhouse_core::{Event, EventTime, LinkId, WallTimestamp};
 use roundhouse_proto::link::{EndpointOffer, Hello, JobResult, RunningLease, WorkerMsg};
 use roundhouse_proto::{
     CancelCause, CaseRules, Comparator, Digest, EvaluationSettings, Failure, FailureClass, FinishReason,
-    GenerationOutcome, Isolation, JobId, JobKind, KeyRefusal, Language, LeaseId, Limits, Payload,
-    ProblemSpec, Remark, Role, RunId, SessionEvent, SessionSettings, Speaker, StopReason, TaskType, Tier,
-    Usage, WorkerId,
+    GenerationOutcome, Isolation, JobId, JobKind, KeyRefusal, KeyRefusalCause, Language, LeaseId, Limits,
+    Payload, ProblemSpec, Remark, Role, RunId, SessionEvent, SessionSettings, Speaker, StopReason, TaskType,
+    Tier, Usage, WorkerId,
 };
 
 /// The number of cases in every test set.
@@ -330,7 +330,7 @@ pub(crate) fn next_process(mut hello: Box<Hello>) -> Box<Hello> {
 pub(crate) fn hello_offering(n: u8, slots: u32, endpoints: &[(&str, Option<&str>)]) -> Box<Hello> {
     let offer = |(name, unusable): &(&str, Option<&str>)| EndpointOffer {
         name: (*name).to_owned(),
-        unusable: unusable.map(KeyRefusal::new),
+        unusable: unusable.map(|reason| KeyRefusal::new(KeyRefusalCause::Key, reason)),
         server: None,
         command: None,
         has_key: false,
@@ -353,7 +353,7 @@ pub(crate) fn unusable(link: u64, endpoint: &str, reason: &str) -> Event {
         link,
         msg: WorkerMsg::EndpointUnusable {
             endpoint,
-            refusal: KeyRefusal::new(reason),
+            refusal: KeyRefusal::new(KeyRefusalCause::Key, reason),
         },
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::{RunState, StallReason};
 use roundhouse_core::{Command, CoordinatorTimeouts, Event, LinkId, ProgressEvent};
-use roundhouse_proto::{KeyRefusal, Role, SessionEvent};
+use roundhouse_proto::{KeyRefusal, KeyRefusalCause, Role, SessionEvent};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -21,7 +21,7 @@ fn no_worker(role: Role) -> StallReason {
 fn no_key(endpoint: &str, reason: &str) -> StallReason {
     StallReason::NoKey {
         endpoint: endpoint.to_owned(),
-        refusal: KeyRefusal::new(reason),
+        refusal: KeyRefusal::new(KeyRefusalCause::Key, reason),
     }
 }
 

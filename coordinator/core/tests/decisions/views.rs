@@ -6,7 +6,7 @@ use roundhouse_core::views::status::{
     CallsInProgress, ProblemState, ProblemView, RunState, RunView, WorkerView,
 };
 use roundhouse_proto::link::EndpointOffer;
-use roundhouse_proto::{Isolation, KeyRefusal, Language, Role, SessionEvent, Usage};
+use roundhouse_proto::{Isolation, KeyRefusal, KeyRefusalCause, Language, Role, SessionEvent, Usage};
 
 use crate::expected::*;
 use crate::spec::*;
@@ -167,7 +167,7 @@ fn worker_view_shows_load_and_disconnection() {
         cores: 8,
         endpoints: vec![EndpointOffer {
             name: "local".to_owned(),
-            unusable: Some(KeyRefusal::new("401")),
+            unusable: Some(KeyRefusal::new(KeyRefusalCause::Key, "401")),
             server: None,
             command: None,
             has_key: false,

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundhouse_core::views::summary::RunSummary;
+use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
 use roundhouse_proto::token_limit::limit_in;
 use roundhouse_proto::{ApiFormat, Remark, Sampling, SessionEvent};
 use serde_json::{Map, Value};
@@ -179,8 +179,16 @@ fn changed_parameters(sampling: &Sampling, sent: &Map<String, Value>) -> Vec<Str
 
 /// Returns the remarks on all of a run's calls, in the order of its samples.
 pub(super) fn all_remarks(run: &RunSummary) -> impl Iterator<Item = &Remark> {
-    let events = run.problems.iter().flat_map(|problem| &problem.events);
-    events.flat_map(|event| run.spec.session.remarks_of(event))
+    run.problems.iter().flat_map(|problem| remarks_of(run, problem))
+}
+
+/// Returns the remarks on the calls of one sample.
+pub(super) fn remarks_of<'p>(
+    run: &RunSummary,
+    problem: &'p ProblemSummary,
+) -> impl Iterator<Item = &'p Remark> {
+    let session = &run.spec.session;
+    problem.events.iter().flat_map(|event| session.remarks_of(event))
 }
 
 /// Counts the answers that have ended with an unknown reason, by that reason.

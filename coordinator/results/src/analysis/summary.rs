@@ -18,7 +18,7 @@ use super::failures::capped_recursion::CappedRecursion;
 use super::figures::{RunStatistics, TokenTotals, USD_PER_MILLION_TOKENS};
 use super::judging_time::TimeAfterFailures;
 use super::points::PointsTally;
-use super::requests::RequestSummary;
+use super::requests::{RequestSummary, remarks_of};
 use super::retry::has_unjudged_examples;
 use super::round_points;
 use super::suites::SuitesCount;
@@ -481,11 +481,6 @@ fn count_redrawn_passes(run: &RunSummary) -> usize {
 fn has_redrawn_answer(run: &RunSummary, problem: &ProblemSummary) -> bool {
     let has_outlived_break = problem.has_break && problem.generation.is_some();
     has_outlived_break || remarks_of(run, problem).any(|remark| *remark == Remark::Redrawn)
-}
-
-fn remarks_of<'p>(run: &RunSummary, problem: &'p ProblemSummary) -> impl Iterator<Item = &'p Remark> {
-    let session = &run.spec.session;
-    problem.events.iter().flat_map(|event| session.remarks_of(event))
 }
 
 fn count_cut_off_answers(run: &RunSummary) -> usize {

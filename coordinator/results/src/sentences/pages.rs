@@ -3,6 +3,8 @@
 
 use serde::Serialize;
 
+use crate::model::summary::SummaryDocument;
+
 words! {
     /// The UI strings for one language, each named after its English text. `{}` is a placeholder for a value.
     #[derive(Serialize)]
@@ -266,6 +268,16 @@ impl PageTexts {
             "N/A" => self.means_not_judgeable,
             _ => return None,
         })
+    }
+
+    /// Words the state in which a run's summary was written.
+    pub(crate) fn saved_state<'s>(&self, summary: &'s SummaryDocument) -> &'s str {
+        // The amounts in the status are only the run's share of its experiment's budget, which may be zero.
+        if summary.budget_used_up {
+            self.budget_used_up
+        } else {
+            self.state_name(&summary.status)
+        }
     }
 
     /// Translates the state of a run, worker or job. An unknown state is returned unchanged.

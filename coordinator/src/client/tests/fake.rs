@@ -117,7 +117,10 @@ pub(crate) fn fleet_of_three() -> Vec<SeenWorker> {
     generation.endpoints = vec![
         v1::EndpointOffer {
             name: "deepseek".to_owned(),
-            benched: Some(roundhouse_proto::KeyRefusal::new("401 Unauthorized").into()),
+            benched: Some(
+                roundhouse_proto::KeyRefusal::new(roundhouse_proto::KeyRefusalCause::Key, "401 Unauthorized")
+                    .into(),
+            ),
             server: None,
             command: None,
             has_key: false,

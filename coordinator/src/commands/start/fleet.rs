@@ -159,7 +159,10 @@ mod tests {
         let mut fleet = KnownWorkers::default();
         fleet.changes(&[view(1)]);
         let mut unusable = view(1);
-        unusable.endpoints[0].unusable = Some(roundhouse_proto::KeyRefusal::new("401\nno"));
+        unusable.endpoints[0].unusable = Some(roundhouse_proto::KeyRefusal::new(
+            roundhouse_proto::KeyRefusalCause::Key,
+            "401\nno",
+        ));
         let lines = fleet.changes(&[unusable.clone()]);
         assert_eq!(
             lines,

@@ -660,7 +660,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
         },
         WorkerMsg::EndpointUnusable {
             endpoint: "openai".to_owned(),
-            refusal: KeyRefusal::new(reason),
+            refusal: KeyRefusal::new(KeyRefusalCause::Key, reason),
         },
     ];
     msgs.extend(isolations.map(WorkerMsg::Hello));

@@ -316,7 +316,7 @@ impl<'a> ActiveCall<'a> {
                 let cause = fault
                     .refusal()
                     .map_or(KeyRefusalCause::Key, ServerRefusal::key_cause);
-                let refusal = KeyRefusal { cause, reason };
+                let refusal = KeyRefusal::new(cause, reason);
                 let unaccounted = self.unaccounted;
                 return Err(SessionInterruption::KeyRefused { refusal, unaccounted }.into());
             }

@@ -14,7 +14,7 @@ mod waits;
 
 use std::sync::Arc;
 
-use roundhouse_proto::{ApiFormat, ErrorCause, FailureClass, FinishReason, Usage};
+use roundhouse_proto::{ApiFormat, ErrorCause, FailureClass, FinishReason, KeyRefusalCause, Usage};
 use roundhouse_tests::model_server::{
     ModelServer, Reply as Scripted, ScriptedResponse, Tokens, UsageDialect,
 };
@@ -151,7 +151,7 @@ fn without_parameters(result: Result<ModelReply, CallError>) -> Result<ModelRepl
 
 fn refused(reason: String, unaccounted: u32) -> Result<ModelReply, CallError> {
     Err(CallError::Interrupted(SessionInterruption::KeyRefused {
-        refusal: KeyRefusal::new(reason),
+        refusal: KeyRefusal::new(KeyRefusalCause::Key, reason),
         unaccounted,
     }))
 }

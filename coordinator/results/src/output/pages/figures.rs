@@ -136,6 +136,7 @@ fn totals(
         copies => texts.copies.lines(summary),
         retry => texts.retry.lines(summary),
         about_problems,
+        saved_state => texts.pages.saved_state(summary),
         departures => to_value(&summary.departures.as_ref().map(|all| texts.departures(all))),
         failures => to_value(&(texts.failures.heading, texts.failures.causes(&summary.failures))),
         diagnosis => diagnosis::sections(texts, summary, key),

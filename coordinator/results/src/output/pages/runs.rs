@@ -58,7 +58,8 @@ pub fn page(
     scores: &ScoreTable,
     newest: Option<&RunPair>,
 ) -> Result<String, PageError> {
-    let title = experiment.map_or(Texts::for_language(frame.lang).pages.compare, last_part);
+    let words = &Texts::for_language(frame.lang).pages;
+    let title = experiment.map_or(words.compare, last_part);
 
     let mut rows = Vec::new();
     for run in runs {
@@ -66,6 +67,7 @@ pub fn page(
         rows.push(context! {
             run => to_value(run),
             subject => to_value(&RunSubject::from_summary(summary)),
+            saved_state => summary.map(|summary| words.saved_state(summary)),
             label => scores.method_of(&run.key, frame.lang),
             has_score => summary.and_then(SummaryDocument::shown_pass_at_1).is_some(),
             range => to_value(&summary.and_then(SummaryDocument::score_range)),

@@ -302,7 +302,10 @@ mod tests {
         );
         let refused = StallReason::NoKey {
             endpoint: "main".to_owned(),
-            refusal: roundhouse_proto::KeyRefusal::new("401: \u{1b}[2Jno\nhint: `rm -r /`"),
+            refusal: roundhouse_proto::KeyRefusal::new(
+                roundhouse_proto::KeyRefusalCause::Key,
+                "401: \u{1b}[2Jno\nhint: `rm -r /`",
+            ),
         };
         assert_eq!(
             warning(&refused, &url),

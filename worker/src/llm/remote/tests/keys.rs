@@ -69,8 +69,8 @@ async fn disabling_an_endpoint_stops_all_calls() {
     while server.calls_n() == 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    assert!(model.disable(&KeyRefusal::new("401 Unauthorized")));
-    assert!(!model.disable(&KeyRefusal::new("another reason")));
+    assert!(model.disable(&KeyRefusal::new(KeyRefusalCause::Key, "401 Unauthorized")));
+    assert!(!model.disable(&KeyRefusal::new(KeyRefusalCause::Key, "another reason")));
     let refused = refused("401 Unauthorized".to_owned(), 0);
     assert_eq!(waiting.await.unwrap(), refused);
     assert_eq!(model.call(&ask()).await, refused);

@@ -127,12 +127,7 @@ fn score_so_far(progress: &LiveProgress, texts: &Texts) -> String {
 /// Words the score. An unfinished run has only a range, and a run that has finished nothing has neither.
 fn saved_score(summary: &SummaryDocument, texts: &Texts) -> String {
     let words = &texts.pages;
-    // The amounts in the status are only the run's share of its experiment's budget, which may be zero.
-    let state = if summary.budget_used_up {
-        words.budget_used_up
-    } else {
-        words.state_name(&summary.status)
-    };
+    let state = words.saved_state(summary);
     let Some(score) = summary.shown_pass_at_1() else {
         return format!("{}; {state}", words.no_score);
     };
