@@ -14,7 +14,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # On SIGTERM a worker waits for its calls, and returns its jobs. After this time it is killed.
+      # On SIGTERM a worker waits up to an hour for its calls, and returns its jobs. After this time it is killed.
       terminationGracePeriodSeconds: 3610
       securityContext:
         runAsNonRoot: true
@@ -29,8 +29,6 @@ spec:
           env:
             - {name: ROUNDHOUSE_ACCESS, value: /run/access/worker.access}
             - {name: ROUNDHOUSE_METRICS, value: "0.0.0.0:9717"}
-            # Shorter than `terminationGracePeriodSeconds`, so that the worker has time to return its jobs.
-            - {name: ROUNDHOUSE_STOP_TIMEOUT, value: 1h}
           # OPENAI_API_KEY, OPENAI_BASE_URL, or the same for DEEPSEEK or ANTHROPIC.
           envFrom:
             - secretRef: {name: model}

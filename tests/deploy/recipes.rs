@@ -111,12 +111,10 @@ fn generation_workers_get_an_hour_for_their_calls() {
     assert_has(&compose, "stop_grace_period: 24h\n");
 
     let unit = read("deploy/systemd/roundhouse-generation.service");
-    assert_has(&unit, "\nEnvironment=ROUNDHOUSE_STOP_TIMEOUT=1h\n");
     assert_has(&unit, "\nTimeoutStopSec=3610s\n");
     // By default, systemd would also send SIGTERM to the processes of external methods.
     assert_has(&unit, "\nKillMode=mixed\n");
 
     let deployment = read("deploy/kubernetes/generation.yaml");
-    assert_has(&deployment, "{name: ROUNDHOUSE_STOP_TIMEOUT, value: 1h}");
     assert_has(&deployment, "terminationGracePeriodSeconds: 3610\n");
 }

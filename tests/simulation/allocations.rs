@@ -30,7 +30,8 @@ const FIRST_STARTS_MS: [u64; 3] = [0, 7 * MINUTE_MS, 31 * MINUTE_MS];
 /// How long a successor waits in Slurm's queue.
 const QUEUED_MS: u64 = 2 * MINUTE_MS;
 const IDLE_MAX_MS: u64 = 5 * MINUTE_MS;
-const STOP_TIMEOUT_MS: u64 = 110_000;
+/// How long before its time limit a busy worker returns its jobs.
+const RETURN_BEFORE_END_MS: u64 = 4_000;
 
 #[derive(Clone, Debug)]
 struct Scenario {
@@ -161,6 +162,7 @@ struct Lab {
 #[derive(Clone, Copy)]
 struct Allocation {
     signal_ms: u64,
+    end_ms: u64,
     last_busy_ms: u64,
 }
 
@@ -249,6 +251,7 @@ impl Lab {
         let warning_ms = (limit_ms / 10).min(5 * MINUTE_MS);
         let allocation = Allocation {
             signal_ms: self.now_ms + limit_ms - warning_ms,
+            end_ms: self.now_ms + limit_ms,
             last_busy_ms: self.now_ms,
         };
         self.allocations.insert(link, allocation);
@@ -284,7 +287,7 @@ impl Lab {
             allocation.last_busy_ms = self.now_ms;
         }
         let exit_ms = if is_busy {
-            allocation.signal_ms + STOP_TIMEOUT_MS
+            allocation.end_ms - RETURN_BEFORE_END_MS
         } else {
             allocation.signal_ms.min(allocation.last_busy_ms + IDLE_MAX_MS)
         };

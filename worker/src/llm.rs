@@ -313,8 +313,8 @@ pub enum CallError {
 /// Why a session stops before it is complete. The session can resume from its stored events.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionInterruption {
-    /// The coordinator is not permitting any model calls at the moment.
-    #[error("the coordinator allows no more calls at the moment")]
+    /// The coordinator is not permitting any model calls at the moment, or the worker is stopping.
+    #[error("no further call may start at the moment")]
     Withheld {
         /// The number of tries that may have been charged.
         unaccounted: u32,
@@ -387,8 +387,8 @@ impl From<Failure> for SessionInterruption {
     }
 }
 
-/// The error returned when a call must not be tried again, either because the run's budget does not allow another try
-/// or because the call should go to another replica.
+/// The error returned when a call must not be tried again, because the run's budget does not allow another try, the
+/// call should go to another replica, or the worker is stopping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallWithheld;
 
@@ -406,6 +406,11 @@ pub trait CallGate: Sync {
     /// # Cancel safety
     /// Dropping the future withdraws the request.
     fn enter(&self, call: &ModelCall) -> impl Future<Output = Result<Self::CallPermit, CallWithheld>> + Send;
+
+    /// Waits until the gate is closed for good, after which a call need not wait for its next try.
+    fn closed(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
 
     /// Returns what a new call had used up before its session gave up its slot.
     fn take_failed_tries(&self) -> Option<FailedTries> {

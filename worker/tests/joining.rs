@@ -396,10 +396,47 @@ async fn interrupted_worker_finishes_call_and_returns_jobs() {
             Some(0),
             vec![
                 joined(&coordinator, "gen 4").as_str(),
-                "finishing 1 job for at most 110 s; press Ctrl-C again to return them to the coordinator",
+                "finishing 1 job for at most 3600 s; press Ctrl-C again to return them to the coordinator",
             ]
         )
     );
+}
+
+#[tokio::test]
+async fn stopping_worker_starts_no_new_try() {
+    let (gate_in, gate) = std::sync::mpsc::sync_channel::<()>(0);
+    let gate = std::sync::Mutex::new(gate);
+    let server = ModelServer::start(move |_| {
+        // Block until the test releases the response.
+        let _ = gate.lock().unwrap().recv();
+        ScriptedResponse::Status {
+            code: 429,
+            headers: vec![("retry-after".to_owned(), "100".to_owned())],
+            body: "slow down".to_owned(),
+        }
+    });
+    let mut coordinator = Coordinator::start().await;
+    let base = server.url();
+    let environment = [("OPENAI_BASE_URL", base.as_str())];
+    let mut worker = Worker::start(&coordinator, &["--role", "gen", "--slots", "1"], &environment);
+    let mut side = coordinator.next_link().await;
+    side.welcome().await;
+    assert_eq!(side.receive().await, credit(1));
+    let grant = coordinator.grant(session(1, Some("openai")));
+    side.send(CoordMsg::Jobs(vec![grant])).await;
+    wait_for_calls(&server, 1).await;
+
+    worker.signal(Signal::TERM);
+    worker.wait_for_stderr("finishing").await;
+    assert_eq!(side.expect_leaving().await, [lease(1)]);
+    drop(gate_in);
+
+    let returned = side.receive().await;
+    assert!(matches!(returned, Some(WorkerMsg::Nack { .. })), "{returned:?}");
+    assert!(side.receives_goodbye().await);
+    drop(side);
+    let (code, stderr) = worker.end().await;
+    assert_eq!((code, server.calls_n()), (Some(0), 1), "{stderr}");
 }
 
 #[tokio::test]
@@ -429,7 +466,7 @@ async fn second_signal_returns_jobs_immediately() {
             Some(0),
             vec![
                 joined(&coordinator, "gen 2").as_str(),
-                "finishing 2 jobs for at most 110 s; press Ctrl-C again to return them to the coordinator",
+                "finishing 2 jobs for at most 3600 s; press Ctrl-C again to return them to the coordinator",
                 "returning 2 jobs to the coordinator",
             ]
         )

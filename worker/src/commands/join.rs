@@ -49,9 +49,9 @@ const GRANTS_MAX: usize = 8_192;
 const SERVER_LOG: &str = "server.log";
 /// The exit code when the worker exits with unacknowledged messages.
 const EXIT_UNDELIVERED: u8 = 3;
-/// How long a stopping worker waits for model calls and running programs. The recipes in `deploy/` give it an hour
-/// instead.
-const STOP_TIMEOUT_GEN: Duration = Duration::from_secs(110);
+/// How long a stopping worker waits for model calls and running programs. A call that is cut is paid again, and a model
+/// may reason for most of an hour.
+const STOP_TIMEOUT_GEN: Duration = Duration::from_secs(3_600);
 /// How long a stopping worker that makes no model calls waits for running programs.
 const STOP_TIMEOUT_EVAL: Duration = Duration::from_secs(50);
 /// How long a worker started by `coordinator run` waits for the previous worker to release the data directory. The
@@ -111,7 +111,7 @@ pub struct JoinArgs {
     /// Jobs that cannot finish in time are returned to the coordinator.
     #[arg(long, value_name = "TIME", value_parser = amounts::duration, help_heading = "Stopping")]
     pub time_limit: Option<Duration>,
-    /// How long running jobs may continue after Ctrl-C or SIGTERM [default: 110s with the gen role, otherwise 50s]
+    /// How long running jobs may continue after Ctrl-C or SIGTERM [default: 1h with the gen role, otherwise 50s]
     ///
     /// The worker waits this long for model answers and running programs, then returns the jobs to the coordinator.
     #[arg(

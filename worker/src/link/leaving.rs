@@ -52,8 +52,8 @@ impl StopSignals {
 }
 
 /// Shuts the worker down on a signal. After the first signal, the worker has up to `limit` to receive in-flight model
-/// responses and finish its running programs. Each session is returned to the coordinator as soon as all its events are
-/// stored. After a second signal, all jobs are returned immediately.
+/// responses and finish its running programs. It starts no new try, and returns each session to the coordinator as soon
+/// as all its events are stored. After a second signal, all jobs are returned immediately.
 ///
 /// A worker that runs as a child process exits immediately when its parent exits or when it receives SIGTERM. It
 /// ignores Ctrl-C, which is meant for the parent. Any worker first awaits `stop_methods`, which stores their logs.

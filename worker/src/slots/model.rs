@@ -58,6 +58,7 @@ impl<'a> ConnectedModel<'a> {
             fleet: self.slots.link.gate(self.lease),
             failed_tries: &self.failed_tries,
             has_ended: self.has_ended.clone(),
+            is_finishing: self.slots.link.is_finishing(),
         };
         let gated = GatedModel { model: server, gate };
 
@@ -107,11 +108,12 @@ impl LanguageModel for ConnectedModel<'_> {
     }
 }
 
-/// Waits for the coordinator's permit, unless the session ends first.
+/// Waits for the coordinator's permit, unless the session ends or the worker begins to stop first.
 struct SessionGate<'a> {
     fleet: FleetGate,
     failed_tries: &'a Mutex<Option<FailedTries>>,
     has_ended: watch::Receiver<bool>,
+    is_finishing: watch::Receiver<bool>,
 }
 
 impl CallGate for SessionGate<'_> {
@@ -122,11 +124,19 @@ impl CallGate for SessionGate<'_> {
     }
 
     async fn enter(&self, call: &ModelCall) -> Result<FleetPass, CallWithheld> {
-        let mut has_ended = self.has_ended.clone();
         tokio::select! {
             biased;
-            _ = has_ended.wait_for(|has_ended| *has_ended) => Err(CallWithheld),
+            () = self.closed() => Err(CallWithheld),
             pass = self.fleet.enter(call) => pass,
+        }
+    }
+
+    async fn closed(&self) {
+        let mut has_ended = self.has_ended.clone();
+        let mut is_finishing = self.is_finishing.clone();
+        tokio::select! {
+            _ = has_ended.wait_for(|has_ended| *has_ended) => {}
+            _ = is_finishing.wait_for(|is_finishing| *is_finishing) => {}
         }
     }
 }

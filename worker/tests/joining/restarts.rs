@@ -354,7 +354,7 @@ async fn forced_exit_reports_undelivered_messages() {
     let expected = [
         format!("joined {url} as w (gen 1)"),
         format!("lost the connection to the coordinator at {url}; jobs keep running, reconnecting"),
-        "finishing 1 job for at most 110 s; press Ctrl-C again to return them to the coordinator".to_owned(),
+        "finishing 1 job for at most 3600 s; press Ctrl-C again to return them to the coordinator".to_owned(),
         "returning 1 job to the coordinator".to_owned(),
         format!("warning: 1 message was not acknowledged ({size} in `{path}`)"),
         format!("hint: to deliver the rest, run the same `worker join` again with `--data-dir {path}`"),

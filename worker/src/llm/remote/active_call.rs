@@ -149,6 +149,7 @@ impl<'a> ActiveCall<'a> {
                     biased;
                     waited = self.back_off(&fault, message, sent) => waited?,
                     Ok(()) = dismissal => return Err(SessionInterruption::Withheld { unaccounted }.into()),
+                    () = gate.closed() => return Err(SessionInterruption::Withheld { unaccounted }.into()),
                 }
             }
         }
