@@ -92,6 +92,33 @@ fn assert_contains(text: &str, part: &str) {
 }
 
 #[test]
+fn several_samples_of_a_benchmark_are_not_greedy() {
+    let place = place();
+    let server = ModelServer::start(|_| ScriptedResponse::text(RIGHT));
+    let temperature_with = |manifest: &str| {
+        write(&place, "own/benchmark.toml", manifest);
+        run(&place, &server, "--benchmark own --limit 1");
+        summary(&place)["provenance"]["sampling"]["temperature"].as_f64()
+    };
+
+    assert_eq!(
+        temperature_with(&MANIFEST.replace("temperature = 0.3", "")),
+        Some(0.8)
+    );
+    assert_eq!(departures(&place), ["problems 1 2"]);
+    let greedy = MANIFEST.replace("temperature = 0.3", "temperature = 0");
+    assert_eq!(temperature_with(&greedy), Some(0.0));
+
+    write(
+        &place,
+        "own/p.jsonl",
+        &super::evaluating::function_task(1).to_string(),
+    );
+    let extension = "extends = 'humaneval'\nvariants.all.files = ['p.jsonl']\nprotocol.samples = 2";
+    assert_eq!(temperature_with(extension), Some(0.8));
+}
+
+#[test]
 fn template_that_omits_the_problem_gets_a_warning() {
     const UNSEEN: &str = "the coder never sees it";
     let place = place();

@@ -5,7 +5,7 @@
 
 mod checks;
 
-use roundhouse_dataset::benchmark::protocol::BenchmarkProtocol;
+use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, SAMPLES_TEMPERATURE};
 use roundhouse_proto::token_limit::LONG_REASONING_MAX_TOKENS;
 use roundhouse_proto::{
     ApiFormat, Completion, GenerationMethod, REASONING_MAX_TOKENS, RepeatRules, Sampling, SessionSettings,
@@ -44,9 +44,6 @@ impl Preset {
         }
     }
 }
-
-/// The default temperature when a problem has several samples. At temperature 0, the samples would be nearly identical.
-const SAMPLES_TEMPERATURE: f64 = 0.8;
 
 /// The default settings, without a model.
 fn defaults() -> SessionSettings {

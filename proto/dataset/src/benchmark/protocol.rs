@@ -16,6 +16,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::error::{ManifestError, ensure};
+use super::extension::INHERITED;
 use super::files::BenchmarkFiles;
 use super::layout::{comparator, time_limit_ms};
 use super::manifest::{BenchmarkManifest, SpannedString};
@@ -26,6 +27,8 @@ use crate::samples::SAMPLES_MAX;
 pub const TEAM: &str = "team";
 /// The name of the template that the `prompt` key replaces.
 pub const CODER: &str = "coder";
+/// The default temperature when a problem has several samples. At temperature 0, the samples would be nearly identical.
+pub const SAMPLES_TEMPERATURE: f64 = 0.8;
 /// The maximum number of departures that a protocol lists itself.
 const LISTED_MAX: usize = 16;
 
@@ -217,8 +220,19 @@ impl ProtocolKeys {
 
         let is_count = |samples: u32| (1..=SAMPLES_MAX).contains(&(samples as usize));
         let counts = format!("from 1 to {SAMPLES_MAX}");
-        let samples = number(self.samples, is_count, &counts)?;
-        let temperature = number(self.temperature, |t| (0.0..=2.0).contains(&t), "from 0 to 2")?;
+        let samples = number(self.samples, is_count, &counts)?.unwrap_or(usual.samples);
+        let is_inherited = self
+            .temperature
+            .as_ref()
+            .is_some_and(|key| key.span() == INHERITED);
+        let mut temperature = number(self.temperature, |t| (0.0..=2.0).contains(&t), "from 0 to 2")?;
+
+        // An extended benchmark's temperature of 0 is meant for its single sample.
+        let lacks_temperature = temperature.is_none() || (is_inherited && temperature == Some(0.0));
+        if samples > 1 && lacks_temperature {
+            temperature = Some(SAMPLES_TEMPERATURE);
+        }
+
         let top_p = number(self.top_p, |p| p > 0.0 && p <= 1.0, "above 0 and at most 1")?;
         let sampling = Sampling {
             temperature: temperature.or(usual.sampling.temperature),
@@ -231,7 +245,7 @@ impl ProtocolKeys {
 
         Ok(BenchmarkProtocol {
             method,
-            samples: samples.unwrap_or(usual.samples),
+            samples,
             published_samples: number(self.published_samples, is_count, &counts)?,
             sampling,
             base_max_tokens: number(self.base_max_tokens, |tokens| tokens > 0, "above 0")?,
