@@ -93,6 +93,8 @@ fn watching_and_repeating_cause_no_call() {
     study.allow(usize::MAX);
     assert!(patient.wait().unwrap().success());
     assert_has(&text_of(&study.fleet, &saved), "at that cost");
+    let copy = json(&study.path("baseline_results.json"));
+    assert_eq!(copy["summary"]["run_id"], study.id(0));
 
     let repeated = study.submit("", 0);
     assert_has(&repeated, "is already complete, and makes no call");

@@ -1,6 +1,7 @@
 //! Tests of `--against-sampling`, and of comparing runs that have different numbers of samples.
 
 use std::fs;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use roundhouse_tests::fleet::Fleet;
@@ -84,6 +85,28 @@ fn comparison_of_two_models_leaves_retrying_to_json() {
     assert_eq!(pairs[0]["conclusion"]["outcome"], "cannot_tell");
 }
 
+/// Returns the directories of the comparison's runs.
+fn runs_in(place: &TestDir) -> Vec<PathBuf> {
+    let experiment = place.path().join("baseline_outputs/against-sampling_m");
+    let names = entries(&experiment).into_iter();
+    names.map(|name| experiment.join(name)).collect()
+}
+
+#[test]
+fn results_file_has_the_run_of_the_method() {
+    let (place, server) = prepared();
+    let url = server.url();
+    let command = format!("run {FLAGS} --method self-repair --baseline-samples 2 --base-url {url}");
+    let copy = place.path().join("baseline_results.json");
+
+    for _ in ["first", "repeated"] {
+        ran(&place, &command, 0, "self-repair scores");
+        let summary = &roundhouse_tests::json(&copy)["summary"];
+        assert_eq!(summary["provenance"]["method"], "self-repair");
+        fs::remove_file(&copy).unwrap();
+    }
+}
+
 #[test]
 #[ignore = "slow tier"]
 fn larger_baseline_pays_only_for_new_samples() {
@@ -132,7 +155,11 @@ fn larger_baseline_pays_only_for_new_samples() {
         4
     );
 
-    let file = fs::read(place.path().join("baseline_results.json")).unwrap();
+    let baseline = runs_in(&place)
+        .into_iter()
+        .find(|dir| dir.join("problem_001/sample_2").exists());
+    let file = fs::read(baseline.unwrap().join("summary.json")).unwrap();
+    fs::write(place.path().join("copy.json"), &file).unwrap();
     let mut file: Value = serde_json::from_slice(&file).unwrap();
     let figures =
         |key: &str| [0, 1, 2].map(|n| format!("{:.2}", file["summary"]["retry"][n][key].as_f64().unwrap()));
@@ -157,7 +184,7 @@ fn larger_baseline_pays_only_for_new_samples() {
     );
 
     // An older release recorded none of these keys.
-    let compare = format!("compare {dir} baseline_results.json");
+    let compare = format!("compare {dir} copy.json");
     let recorded = ran(&place, &compare, 0, "Retrying scores 33.3 % at that cost");
     file["summary"].as_object_mut().unwrap().remove("retry");
     for result in file["results"].as_array_mut().unwrap() {

@@ -183,13 +183,14 @@ fn later_stages_extend_only_the_curve() {
     let score = |file: PathBuf| json(&file)["summary"]["pass_at_1"].as_f64();
     assert_eq!((first.len(), later.len()), (1, 2));
     assert_eq!(score(first[0].join("summary.json")), Some(50.0));
-    assert_eq!(
-        score(comparison.place.path().join("baseline_results.json")),
-        Some(50.0)
-    );
     assert_eq!(score(later[0].join("summary.json")), None);
 
     let method = comparison.runs("mine").remove(0);
+    assert_eq!(
+        json(&comparison.place.path().join("baseline_results.json")),
+        json(&method.join("summary.json"))
+    );
+
     let [first, stage, method] = [&first[0], &later[0], &method].map(|dir| dir.display());
     assert_has(
         &comparison.command(&format!("compare --lang en {first} {method}"), 0),

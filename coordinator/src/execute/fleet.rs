@@ -37,7 +37,7 @@ use crate::console::table::{print, print_json_or};
 use crate::console::verbosity;
 use crate::data::problem_cache::ProblemCache;
 use crate::plan::Action;
-use crate::request::{FleetOutput, FleetRequest, Reuse};
+use crate::request::{FleetOutput, FleetRequest, Reuse, RunPurpose};
 
 /// Submits the runs of `request`, or finds them again, and follows them if it asks for that.
 ///
@@ -86,7 +86,8 @@ async fn submit_single_run(mut submitter: Submitter<'_>, mut plan: FleetPlan) ->
         upload::explain_repeated(client, &request.runs[0], known).await;
     }
     if request.output == FleetOutput::Follow {
-        let followed = watch::run::follow(client, request, &plan.runs[0].setup.built.spec).await?;
+        let spec = &plan.runs[0].setup.built.spec;
+        let followed = watch::run::follow(client, request, spec, RunPurpose::Measured).await?;
         if followed.end.is_some() {
             review_files(client, &plan.runs).await;
         }

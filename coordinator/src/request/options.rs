@@ -79,6 +79,11 @@ pub struct RunOptions {
 }
 
 impl RunOptions {
+    /// Whether these are the options of a comparison's baseline.
+    pub fn is_baseline(&self) -> bool {
+        self.method.baseline_of.is_some()
+    }
+
     /// Whether the user gave the flag with this long name, even with its default value.
     pub fn has_flag(&self, flag: &str) -> bool {
         self.given_flags.contains_key(flag)

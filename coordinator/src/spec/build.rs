@@ -467,7 +467,7 @@ impl<'a> RunDraft<'a> {
             Some(_) => BTreeMap::new(),
             None => roundhouse_worker::generate::prompts::hashes(&self.templates.templates),
         };
-        let is_compared = options.baseline_temperature.is_some() || options.method.baseline_of.is_some();
+        let is_compared = options.baseline_temperature.is_some() || options.is_baseline();
 
         let mut spec = RunSpec {
             version: roundhouse_proto::release::name().to_owned(),

@@ -24,21 +24,32 @@ use crate::client::run_files::fetch_file;
 use crate::console::messages::routine;
 use crate::console::print_header;
 use crate::plan::Action;
-use crate::request::FleetRequest;
+use crate::request::{FleetRequest, RunPurpose};
 
 /// Follows the runs of an experiment, and downloads their results.
 pub(crate) struct ExperimentFollower<'a> {
     client: &'a CoordinatorConnection,
     request: &'a FleetRequest,
+    baselines: Vec<RunId>,
     downloads: TempDir,
 }
 
 impl<'a> ExperimentFollower<'a> {
-    pub(super) fn new(client: &'a CoordinatorConnection, request: &'a FleetRequest) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        client: &'a CoordinatorConnection,
+        request: &'a FleetRequest,
+        runs: &[PlannedFleetRun],
+    ) -> anyhow::Result<Self> {
+        let baselines = runs
+            .iter()
+            .filter(|run| run.request.options.is_baseline())
+            .map(|run| run.setup.built.spec.run)
+            .collect();
         let downloads = tempfile::tempdir().context("create a temporary directory")?;
         Ok(Self {
             client,
             request,
+            baselines,
             downloads,
         })
     }
@@ -50,7 +61,13 @@ impl<'a> ExperimentFollower<'a> {
 
     /// Follows a run, and saves what the table and the conclusion need of it.
     pub(super) async fn follow_and_download(&self, spec: &RunSpec) -> anyhow::Result<FollowedRun> {
-        let followed = run::follow(self.client, self.request, spec).await?;
+        let purpose = if self.baselines.contains(&spec.run) {
+            RunPurpose::Baseline
+        } else {
+            RunPurpose::Measured
+        };
+
+        let followed = run::follow(self.client, self.request, spec, purpose).await?;
         if let Some(end) = &followed.end {
             self.download(spec.run, &end.summary, spec.stage).await?;
         }

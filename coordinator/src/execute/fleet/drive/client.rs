@@ -119,7 +119,7 @@ impl<'a> FleetBackEnd<'a> {
             request,
             submitter,
             superseded: runs[0].setup.built.spec.superseded.clone(),
-            follower: ExperimentFollower::new(client, request)?,
+            follower: ExperimentFollower::new(client, request, runs)?,
         })
     }
 }

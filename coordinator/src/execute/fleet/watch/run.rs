@@ -24,7 +24,7 @@ use crate::console::run_printer::RunPrinter;
 use crate::console::signals::ShutdownSignals;
 use crate::console::{ProgressCounts, ProgressDisplay, RunConsole, verbosity};
 use crate::execute::experiment::ending::reports_budget;
-use crate::request::{FleetRequest, Reuse};
+use crate::request::{FleetRequest, Reuse, RunPurpose};
 
 /// How following a run has ended.
 pub(crate) struct FollowedRun {
@@ -45,12 +45,13 @@ pub(crate) async fn follow(
     client: &CoordinatorConnection,
     request: &FleetRequest,
     spec: &RunSpec,
+    purpose: RunPurpose,
 ) -> anyhow::Result<FollowedRun> {
     let mut interrupts = ShutdownSignals::listen().context("listen for Ctrl-C")?;
     let id = brief(spec.run);
 
     let abandoned = tokio::select! {
-        ended = print_until_end(client, spec.clone(), request) => match ended {
+        ended = print_until_end(client, spec.clone(), request, purpose) => match ended {
             Ok(ended) => return Ok(ended),
             Err(error) => Err(error),
         },
@@ -73,6 +74,7 @@ async fn print_until_end(
     client: &CoordinatorConnection,
     spec: RunSpec,
     request: &FleetRequest,
+    purpose: RunPurpose,
 ) -> anyhow::Result<FollowedRun> {
     let id = spec.run;
     let copy = ResultsCopy::new(std::env::current_dir().context("find the working directory")?);
@@ -89,7 +91,7 @@ async fn print_until_end(
     let summary = followed?;
 
     let results = RunFigures::from_summary(&summary)?;
-    let copy_name = if results.figures.is_later_stage {
+    let copy_name = if results.figures.is_later_stage || purpose == RunPurpose::Baseline {
         None
     } else {
         copy.write(&*summary);

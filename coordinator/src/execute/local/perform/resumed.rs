@@ -281,7 +281,7 @@ impl ResumedRun<'_> {
     /// Writes the recording of a run that is over, or else says that there is nothing to do.
     fn report_end(&self) -> anyhow::Result<ExitCode> {
         let path = self.path;
-        if self.spec.stage.is_none() {
+        if self.spec.stage.is_none() && !self.run.request.options.is_baseline() {
             // A crash may have come just before the copy, or the user may have undone a change since.
             let working_dir = std::env::current_dir().context("find the working directory")?;
             let run_dir = path.to_owned();

@@ -172,8 +172,8 @@ impl<W: Write> ForegroundRun<'_, W> {
 
     /// Copies the summary to the working directory. Returns the copy's name, unless writing it has already failed.
     pub(super) fn copy_summary(&self, copy: &Arc<ResultsCopy>) -> Option<&'static str> {
-        // Readers of the copy expect a score.
-        if self.spec.stage.is_some() {
+        // Readers of the copy expect the score of what they have measured.
+        if self.spec.stage.is_some() || self.run.request.options.is_baseline() {
             return None;
         }
 
