@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, json};
 use serde_json::{Value, json};
 
 /// Writes a JSON Lines file.
@@ -262,4 +262,34 @@ fn failed_method_test_is_rerun_with_its_harness() {
     let judged = place.worker(&["judge", "--cases", again.to_str().unwrap()]);
     let judged: Value = serde_json::from_str(&judged.stdout).unwrap();
     assert_eq!(judged["verdict"], "WA");
+}
+
+#[test]
+fn speed_up_needs_the_same_work() {
+    let place = TestDir::new();
+    let ids = ["a", "b"];
+    write_rows(&place, "problems.jsonl", &ids.map(|id| contest_task(id, "", "1")));
+    let samples = ids.map(|id| json!({"task_id": id, "solution": "print(1)"}));
+    write_rows(&place, "samples.jsonl", &samples);
+
+    let judge = |name: &str, flags: &str, seconds: f64| {
+        let command = "coordinator evaluate --problems problems.jsonl --samples samples.jsonl --lang en";
+        place.shell(&format!("{command} {flags}"));
+
+        let mut file = json(&place.path().join("baseline_results.json"));
+        file["summary"]["time_cost"]["total"] = seconds.into();
+        fs::write(place.path().join(name), file.to_string()).unwrap();
+    };
+    judge("first.json", "", 40.0);
+    judge("faster.json", "", 20.0);
+    judge("smaller.json", "--limit 1", 20.0);
+    judge("stricter.json", "--time-limit 500ms", 20.0);
+
+    let compared = |name: &str| place.coordinator(&["compare", "first.json", name]).stdout;
+    assert_has(
+        &compared("faster.json"),
+        "Total time: 20 s (~0.3 min) ⚡ 2x speed-up\n",
+    );
+    assert_has(&compared("smaller.json"), "Total time: 20 s (~0.3 min)\n");
+    assert_has(&compared("stricter.json"), "Total time: 20 s (~0.3 min)\n");
 }

@@ -26,6 +26,7 @@ pub mod retry;
 mod round_points;
 mod rounds;
 pub mod run_pair;
+pub mod same_work;
 pub mod saved_figures;
 pub mod score_table;
 pub(crate) mod shared_samples;

@@ -23,6 +23,7 @@ use crate::saved::runs::stages;
 use crate::saved::runs::with_comparison_files;
 use roundhouse_results::analysis::experiment::Experiment;
 use roundhouse_results::analysis::run_pair::RunPair;
+use roundhouse_results::analysis::same_work::is_same_work;
 use roundhouse_results::analysis::score_table::{CellMeasure, ScoreTable};
 use roundhouse_results::files::ledger::LEDGER_FILE;
 use roundhouse_results::files::summary::SUMMARY_FILE;
@@ -152,7 +153,8 @@ pub fn run(args: &CompareArgs) -> anyhow::Result<()> {
 
     let mut blocks = Vec::new();
     for (index, (path, run)) in args.runs.iter().zip(&summaries).enumerate() {
-        let baseline = (index > 0).then_some(baseline);
+        let has_speedup = index > 0 && is_same_work([&runs[0], &runs[index]]);
+        let baseline = has_speedup.then_some(baseline);
         blocks.push(block(texts, path, run, baseline, staged));
     }
 
@@ -220,7 +222,7 @@ fn warn_if_unfinished(name: &str, summary: &SummaryDocument) {
     }
 }
 
-/// Formats the lines for one run. `baseline` is `None` when the run is itself the baseline.
+/// Formats the lines for one run. `baseline` is `None` when the run is itself the baseline, or did other work.
 fn block(
     texts: &Texts,
     path: &Path,

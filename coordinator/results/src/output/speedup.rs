@@ -4,8 +4,8 @@ use roundhouse_text::number::ratio;
 
 use crate::sentences::{Template, Texts, fill};
 
-/// Formats a duration and its speed-up, such as `⏱️  生成耗时: 900 秒 (~15 分钟) ⚡ 4x 加速`. The speed-up is omitted for the
-/// baseline run, if either duration is 0, or if the durations are about equal.
+/// Formats a duration and its speed-up, such as `⏱️  生成耗时: 900 秒 (~15 分钟) ⚡ 4x 加速`. The speed-up is omitted without
+/// a baseline, if either duration is 0, or if the durations are about equal.
 pub fn speedup_line(
     texts: &Texts,
     label: Template<2>,
