@@ -293,3 +293,40 @@ fn speed_up_needs_the_same_work() {
     assert_has(&compared("smaller.json"), "Total time: 20 s (~0.3 min)\n");
     assert_has(&compared("stricter.json"), "Total time: 20 s (~0.3 min)\n");
 }
+
+#[test]
+fn sample_without_a_program_runs_no_test() {
+    let place = TestDir::new();
+    let samples = [
+        json!({"task_id": "a", "code_list": ["", " \n"]}),
+        json!({"task_id": "a", "response": "I cannot solve this."}),
+        json!({"task_id": "a", "solution": "# Generation failed\n# stop reason: no_code\n"}),
+    ];
+    run(&place, &[contest_task("a", "", "1")], &samples);
+
+    let file = json(&place.path().join("baseline_results.json"));
+    assert_eq!(file["summary"]["failures"]["causes"], json!({"no_program": 4}));
+    assert_eq!(file["summary"]["failures"]["warning"]["remedy"], "check_harness");
+    for result in file["results"].as_array().unwrap() {
+        assert_eq!(result["stop_reason"], "no_code");
+        assert_eq!(result["test_results"], json!([]));
+    }
+
+    let recipe = place.coordinator(&["reproduce", place.run_dir().to_str().unwrap()]);
+    assert_has(&recipe.stdout, "coordinator evaluate");
+}
+
+#[test]
+fn empty_completion_is_no_program() {
+    let place = TestDir::new();
+    let task = function_task(0);
+    let samples = [
+        json!({"task_id": "HumanEval/0", "completion": ""}),
+        json!({"task_id": "HumanEval/0", "prompt": task["prompt"], "completions": ["", "    return x\n"]}),
+    ];
+    run(&place, &[task], &samples);
+
+    let summary = json(&place.path().join("baseline_results.json"))["summary"].take();
+    assert_eq!(summary["failures"]["causes"], json!({"no_program": 2}));
+    assert_eq!(summary["passed"], 1);
+}

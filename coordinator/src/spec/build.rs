@@ -627,7 +627,7 @@ pub fn store_single_run(
 ) -> anyhow::Result<Digest> {
     if spec.only_judges() {
         let programs = spec.problems.iter().flat_map(|problem| &problem.given);
-        let programs = programs.filter_map(|given| parts.take(&given.program));
+        let programs = programs.filter_map(|given| parts.take(&given.program?));
         blobs.put_pack(programs).context(STORE)?;
     }
 

@@ -77,41 +77,44 @@ impl GivenSamples {
         }
     }
 
-    /// Assembles a problem's samples in the same way as a model's answers.
+    /// Assembles a problem's samples in the same way as a model's answers. A sample without a program gives `None`.
     pub(super) fn programs(
         &self,
         unpacked: &UnpackedProblem,
         layout: &RowLayout,
         rules: AssemblyRules<'_>,
-    ) -> anyhow::Result<Vec<PatchedProgram>> {
+    ) -> anyhow::Result<Vec<Option<PatchedProgram>>> {
         let assembler = CodeAssembler::new(rules, &unpacked.problem.task, &unpacked.problem.statement);
-        let assemble = |sample: ProgramSample| {
-            if sample.is_final || !sample.added.is_empty() {
-                PatchedProgram {
-                    program: assembler.without_prose(&sample.text).unwrap_or(sample.text),
-                    added: sample.added,
-                }
-            } else if sample.is_reply {
-                assembler.assemble_reply(&sample.text)
-            } else if self.are_assembled {
-                assembler.assemble_run_program(&sample.text)
-            } else {
-                assembler.assemble_sample(&sample.text)
-            }
-        };
 
         let mut programs = Vec::new();
         for sample in self.samples.for_problem(unpacked, layout)? {
-            if let Some(replies) = &self.replies
+            if let Some(stored) = &self.replies
                 && let Some(name) = &sample.name_in_run
-                && let Some(program) = replies.program(name, &assembler)?
+                && let Some(replies) = stored.for_sample(name)?
             {
-                programs.push(program);
+                programs.push(replies.program(&assembler));
             } else {
-                programs.push(assemble(sample));
+                programs.push(self.assemble(sample, &assembler));
             }
         }
         Ok(programs)
+    }
+
+    fn assemble(&self, sample: ProgramSample, assembler: &CodeAssembler<'_>) -> Option<PatchedProgram> {
+        if sample.lacks_program {
+            None
+        } else if sample.is_final || !sample.added.is_empty() {
+            Some(PatchedProgram {
+                program: assembler.without_prose(&sample.text).unwrap_or(sample.text),
+                added: sample.added,
+            })
+        } else if sample.is_reply {
+            assembler.assemble_reply(&sample.text)
+        } else if self.are_assembled {
+            Some(assembler.assemble_run_program(&sample.text))
+        } else {
+            Some(assembler.assemble_sample(&sample.text))
+        }
     }
 }
 

@@ -21,6 +21,12 @@ pub(super) struct StoredReplies {
     files: ProblemReader,
 }
 
+/// The coder's replies for one sample.
+pub(super) struct SampleReplies {
+    /// The calls of the last round come first.
+    calls: Vec<StoredCall>,
+}
+
 /// A line of a transcript.
 #[derive(Deserialize)]
 struct StoredCall {
@@ -56,27 +62,15 @@ impl StoredReplies {
         Ok(replies)
     }
 
-    /// Returns the program of the sample `name`, or `None` if its replies are missing.
-    pub(super) fn program(
-        &self,
-        name: &str,
-        assembler: &CodeAssembler<'_>,
-    ) -> anyhow::Result<Option<PatchedProgram>> {
+    /// Returns the replies of the sample `name`, or `None` if they are missing.
+    pub(super) fn for_sample(&self, name: &str) -> anyhow::Result<Option<SampleReplies>> {
         let mut calls = self.coder_calls(name)?;
         if calls.is_empty() {
             return Ok(None);
         }
 
-        // A session ends with the program of its last round, and repeats a call only until a reply has a program.
         calls.sort_by_key(|call| Reverse(call.round));
-        let code = calls
-            .iter()
-            .find_map(|call| assembler.extract(&call.reply, call.finish));
-
-        Ok(Some(match code {
-            Some(code) => assembler.assemble(&code),
-            None => assembler.assemble_reply(""),
-        }))
+        Ok(Some(SampleReplies { calls }))
     }
 
     fn coder_calls(&self, name: &str) -> anyhow::Result<Vec<StoredCall>> {
@@ -94,5 +88,15 @@ impl StoredReplies {
             }
         }
         Ok(calls)
+    }
+}
+
+impl SampleReplies {
+    /// Returns the sample's program, or `None` if no reply has one.
+    pub(super) fn program(&self, assembler: &CodeAssembler<'_>) -> Option<PatchedProgram> {
+        // A session ends with the program of its last round, and repeats a call only until a reply has a program.
+        let mut calls = self.calls.iter();
+        let code = calls.find_map(|call| assembler.extract(&call.reply, call.finish))?;
+        Some(assembler.assemble(&code))
     }
 }

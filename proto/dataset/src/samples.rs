@@ -141,6 +141,8 @@ pub struct ProgramSample {
     pub is_final: bool,
     /// Whether the text is a model's whole reply, from which the program has to be extracted.
     pub is_reply: bool,
+    /// Whether the answer is empty, or is a run's note that the model wrote no program.
+    pub lacks_program: bool,
     /// The name of the sample's directory, if it comes from a run.
     pub name_in_run: Option<String>,
 }

@@ -266,12 +266,10 @@ impl<'a> CodeAssembler<'a> {
         }
     }
 
-    /// Builds the program to judge from a saved reply. A reply without a program gives one that fails in every language.
-    pub fn assemble_reply(&self, reply: &str) -> PatchedProgram {
-        match self.extract(reply, FinishReason::Stop) {
-            Some(code) => self.assemble(&code),
-            None => PatchedProgram::unchanged(") The reply has no program.\n".to_owned()),
-        }
+    /// Builds the program to judge from a saved reply. Returns `None` if the reply has no program.
+    pub fn assemble_reply(&self, reply: &str) -> Option<PatchedProgram> {
+        let code = self.extract(reply, FinishReason::Stop)?;
+        Some(self.assemble(&code))
     }
 
     /// Builds the program to judge from extracted code. Depending on the task, this puts the code into the statement's

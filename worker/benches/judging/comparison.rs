@@ -236,9 +236,13 @@ fn evaluate(place: &TestDir, arguments: &[&str]) -> JudgeResults {
     let summary = json(&place.path().join("baseline_results.json"));
     let program = |result: &Value| {
         let directory = place.path().join(text(&result["problem_dir"]));
-        let evaluation = json(&directory.join("evaluation.json"));
-        let tests = evaluation["tests"].as_array().unwrap().iter();
-        let seconds: f64 = tests.map(|test| test["cpu_s"].as_f64().unwrap()).sum();
+        let seconds: f64 = if result["failure_cause"] == "no_program" {
+            0.0
+        } else {
+            let evaluation = json(&directory.join("evaluation.json"));
+            let tests = evaluation["tests"].as_array().unwrap().iter();
+            tests.map(|test| test["cpu_s"].as_f64().unwrap()).sum()
+        };
         (
             text(&result["source_id"]),
             result["passed"] == true,

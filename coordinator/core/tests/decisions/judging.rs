@@ -106,7 +106,7 @@ fn supplied_program_is_judged_without_a_session() {
     let spec = spec(2, |spec| {
         for problem in &mut spec.problems {
             problem.given = Some(GivenProgram {
-                program,
+                program: Some(program),
                 patched: vec!["import sys".to_owned()],
             });
         }
@@ -136,7 +136,7 @@ fn submission_of_supplied_programs_stores_no_jobs() {
     let spec = spec(500, |spec| {
         for problem in &mut spec.problems {
             problem.given = Some(GivenProgram {
-                program: Digest::compute(&problem.position.to_le_bytes()),
+                program: Some(Digest::compute(&problem.position.to_le_bytes())),
                 patched: Vec::new(),
             });
         }

@@ -7,7 +7,7 @@ use roundhouse_text::number::thousands;
 use super::{Findings, is_frequent};
 use crate::model::caveat::{CaveatKind, Wording};
 use crate::model::failures::{FailureCause, FailureRemedy};
-use crate::model::provenance::Provenance;
+use crate::model::provenance::{ProgramOrigin, Provenance};
 use crate::model::summary::SummaryDocument;
 use crate::model::warnings::{CutOffLoss, SessionWarning};
 use crate::sentences::{Texts, fill};
@@ -157,6 +157,8 @@ impl Findings {
         let provenance = summary.provenance.as_ref();
         let hint = if provenance.is_some_and(|run| run.external_method.is_some()) {
             |texts: &Texts| texts.failures.check_return
+        } else if provenance.is_some_and(|run| run.origin() == ProgramOrigin::Given) {
+            |texts: &Texts| texts.failures.check_harness
         } else {
             |texts: &Texts| texts.warnings.no_program_hint
         };

@@ -117,6 +117,7 @@ pub enum FailureRemedy {
     AskForCode,
     CheckReturn,
     CheckSamples,
+    CheckHarness,
     #[serde(other)]
     CompareWithAnswer,
 }

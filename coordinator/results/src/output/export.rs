@@ -28,7 +28,7 @@ use crate::files::session::{STATEMENT_FILE, TRANSCRIPT_FILE};
 use crate::files::stage;
 use crate::files::summary::{SUMMARY_FILE, SummaryError, SummaryFile};
 use crate::model::caveat::Caveat;
-use crate::model::provenance::Provenance;
+use crate::model::provenance::{ProgramOrigin, Provenance};
 use crate::model::run_data::RunData;
 use crate::model::subject::RunSubject;
 use crate::model::summary::{ProblemResult, SummaryDocument};
@@ -253,11 +253,11 @@ impl ExportedRun {
 
     /// Returns the method that generated the programs, or `None` if the run only judged them.
     fn method(&self) -> Option<&str> {
-        if self.results.iter().any(ProblemResult::is_given) {
+        let provenance = self.summary.provenance.as_ref()?;
+        if provenance.origin() == ProgramOrigin::Given || self.results.iter().any(ProblemResult::is_given) {
             return None;
         }
 
-        let provenance = self.summary.provenance.as_ref()?;
         Some(&provenance.method)
     }
 

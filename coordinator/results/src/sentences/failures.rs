@@ -39,6 +39,7 @@ words! {
         ask_for_code "查看 transcript.jsonl: 基座模型需要 `--api completions`; 回答为空时, 请检查服务器的聊天模板和推理解析器" "see transcript.jsonl: a base model needs `--api completions`, and empty answers point to the server's chat template or reasoning parser",
         check_return "`coordinator show RUN_DIR PROBLEM` 会显示该方法的调用及其返回的内容; 如果它返回了 `None`, 请检查是否漏写了 `return`" "`coordinator show RUN_DIR PROBLEM` prints the method's calls and its answer; if it returned `None`, look for a forgotten `return`",
         check_samples "每个样本都必须是纯代码, 不含说明文字、代码围栏或结束标记, 并且是同一基准、同一语言的解答" "each sample must be plain code for this benchmark and language, without prose, fences or end tokens",
+        check_harness "评测工具在回答中找不到代码时会保存空样本; 请检查原始回答, 以及生成时的 token 上限" "a harness saves an empty sample if it finds no code in a reply; check the original replies, and the token limit that they had",
         compare_with_answer "比较该样本 transcript.jsonl 中的回答与被评判的程序; `--extraction`、`--prompts` 和 `--api` 决定如何提问以及评判哪一部分" "compare that sample's answer in transcript.jsonl with the program that was judged; `--extraction`, `--prompts` and `--api` decide how the model is asked and which part is judged",
     }
 }
@@ -107,6 +108,7 @@ impl FailureTexts {
             FailureRemedy::AskForCode => self.ask_for_code,
             FailureRemedy::CheckReturn => self.check_return,
             FailureRemedy::CheckSamples => self.check_samples,
+            FailureRemedy::CheckHarness => self.check_harness,
             FailureRemedy::CompareWithAnswer => self.compare_with_answer,
         }
     }

@@ -235,10 +235,15 @@ impl<'a> RunDraft<'a> {
         let programs = given.programs(unpacked, &self.loaded.info.layout, rules)?;
 
         let mut stored = Vec::with_capacity(programs.len());
-        for PatchedProgram { program, added } in programs {
+        for assembled in programs {
+            let Some(PatchedProgram { program, added }) = assembled else {
+                stored.push(GivenProgram::default());
+                continue;
+            };
+
             let digest = self.blobs.put(program.as_bytes()).context(STORE)?;
             stored.push(GivenProgram {
-                program: digest,
+                program: Some(digest),
                 patched: added,
             });
         }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, HashSet};
 use roundhouse_proto::{CodeGap, Language, Problem};
 use roundhouse_text::csv::without_formula_guard;
 
+use super::run_dir::is_failure_note;
 use super::source::{RowOrigin, SampleRow};
 use super::{ProgramSample, SampleOptions};
 use crate::container::{CellKind, SheetColumns};
@@ -104,6 +105,11 @@ impl RowAnswer {
         let mut sample = self.sample.clone();
         if sample.is_reply {
             return Ok(sample);
+        }
+
+        // The right answer for a gap can be empty.
+        if sample.text.trim().is_empty() && CodeGap::find(&problem.statement).is_some() {
+            sample.lacks_program = false;
         }
 
         let is_joined = problem.task.is_joined();
@@ -381,9 +387,11 @@ impl<'a> AnswerFields<'a> {
             }
         };
 
-        let answers = programs
-            .into_iter()
-            .map(|text| self.answer(row, format!("{prompt}{text}"), form));
+        let answers = programs.into_iter().map(|text| {
+            let mut answer = self.answer(row, text, form);
+            answer.sample.text.insert_str(0, prompt);
+            answer
+        });
         Ok(answers.collect())
     }
 
@@ -407,6 +415,7 @@ impl<'a> AnswerFields<'a> {
         };
 
         let sample = ProgramSample {
+            lacks_program: text.trim().is_empty() || is_failure_note(&text),
             text,
             name_in_run,
             added: added.unwrap_or_default(),

@@ -188,9 +188,14 @@ fn is_infrastructure_note(text: &str) -> bool {
         return first.starts_with(LOST);
     };
 
+    is_failure_note(text) && !second.contains(STOP_REASON)
+}
+
+/// Whether a text is only the comment that a run writes in place of a missing program.
+pub(super) fn is_failure_note(text: &str) -> bool {
+    let first = text.lines().next().unwrap_or_default();
     let Some(comment_mark) = first.strip_suffix(&format!(" {NO_PROGRAM}")) else {
         return false;
     };
-    let is_all_comment = text.lines().all(|line| line.starts_with(comment_mark));
-    is_all_comment && !second.contains(STOP_REASON)
+    text.lines().all(|line| line.starts_with(comment_mark))
 }

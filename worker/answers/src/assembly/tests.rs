@@ -165,7 +165,7 @@ fn untidy_import_reaches_the_function() {
         ] {
             let reply = format!("```python\n{import}\n```\nThen:\n```python\ndef f(): return m\n```");
             assert_eq!(
-                assembler.assemble_reply(&reply).program,
+                assembler.assemble_reply(&reply).unwrap().program,
                 format!("{import}\ndef f(): return m\n")
             );
         }
@@ -227,7 +227,8 @@ fn infill_loses_the_lines_that_it_repeats() {
     );
     let judged = |version, code: &str| {
         let assembler = CodeAssembler::new(AssemblyRules { version, ..RULES }, &task, &statement);
-        assembler.assemble_reply(&format!("```python\n{code}```")).program
+        let assembled = assembler.assemble_reply(&format!("```python\n{code}```"));
+        assembled.map(|assembled| assembled.program).unwrap_or_default()
     };
     let whole = [before, gap, after].concat();
     for code in [

@@ -94,7 +94,10 @@ impl SampleFailure {
             ProblemOutcome::Open | ProblemOutcome::Error(_) => return None,
             ProblemOutcome::NoProgram(StopReason::Truncated) => return Some(cut_off),
             ProblemOutcome::NoProgram(reason) => {
-                let remedy = FailureRemedy::for_missing_program(run, reason);
+                let remedy = match spec.given {
+                    Some(_) => Some(FailureRemedy::CheckHarness),
+                    None => FailureRemedy::for_missing_program(run, reason),
+                };
                 let message = format!("no program ({reason})");
                 return Some(failure(FailureCause::NoProgram, &message, remedy));
             }

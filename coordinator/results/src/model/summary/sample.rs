@@ -257,7 +257,7 @@ impl ProblemResult {
         }
     }
 
-    /// Whether the program was given to the run instead of being generated.
+    /// Whether the program was given to the run instead of being generated. A sample without a program does not tell.
     pub(crate) fn is_given(&self) -> bool {
         self.stop_reason.as_deref() == Some(StopReason::Given.as_ref())
     }

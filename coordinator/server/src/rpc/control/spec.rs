@@ -474,7 +474,7 @@ pub fn blobs_of(spec: &RunSpec) -> BTreeSet<Digest> {
             problem.reference,
             problem.recording,
             problem.task.harness().copied(),
-            problem.given.as_ref().map(|given| given.program),
+            problem.given.as_ref().and_then(|given| given.program),
         ];
         blobs.extend(digests.into_iter().flatten());
         if let Some(prompt) = &problem.completion {

@@ -31,8 +31,9 @@ pub(crate) fn for_samples(
     let adopted = adopt(dir, spec);
     match adopted.map_err(|error| one_line(&format!("{error:#}"), MESSAGE_CHARS_MAX)) {
         Ok(Some((adopted, source))) => {
-            for given in spec.problems.iter().flat_map(|problem| &problem.given) {
-                parts.take(&given.program);
+            let given = spec.problems.iter().flat_map(|problem| &problem.given);
+            for program in given.filter_map(|given| given.program) {
+                parts.take(&program);
             }
             *spec = adopted;
             return Ok(Some(source));
@@ -132,7 +133,7 @@ fn adopt_problem(
     asked: &ProblemSpec,
     generated: Option<Digest>,
 ) -> anyhow::Result<()> {
-    let given = problem.given.take().map(|given| given.program);
+    let given = problem.given.take().and_then(|given| given.program);
     let is_other_program = generated.is_some() && generated != given;
     if problem.source_id != asked.source_id || is_other_program {
         bail!(
