@@ -344,6 +344,22 @@ impl EvaluationReport {
             .filter(|case| is_pass || case.verdict == Verdict::Accepted);
         passed.count() as u32
     }
+
+    /// Returns the number of cases that were skipped, and that the program might have passed.
+    pub fn skipped(&self) -> u32 {
+        let not_run = self.cases.iter().filter(|case| case.not_run);
+        count_skipped(self.verdict().into(), not_run)
+    }
+}
+
+/// Counts those of the tests `not_run` that a program with this verdict might have passed. If there are any, its share of
+/// passed tests is only a lower bound. A pass counts for every test, and so does a compile error.
+pub fn count_skipped(verdict: &str, not_run: impl Iterator) -> u32 {
+    let for_every_test = [Verdict::Accepted, Verdict::CompileError].map(<&str>::from);
+    if for_every_test.contains(&verdict) {
+        return 0;
+    }
+    not_run.count() as u32
 }
 
 #[cfg(test)]
@@ -383,6 +399,12 @@ mod tests {
             report.verdict(),
             report.deciding_failure().map(|failure| failure.case),
         )
+    }
+
+    #[test]
+    fn tests_after_a_compile_error_could_not_have_passed() {
+        assert_eq!(count_skipped("TLE", 0..3), 3);
+        assert_eq!(count_skipped("CE", 0..3), 0);
     }
 
     #[test]

@@ -330,3 +330,53 @@ fn empty_completion_is_no_program() {
     assert_eq!(summary["failures"]["causes"], json!({"no_program": 2}));
     assert_eq!(summary["passed"], 1);
 }
+
+#[test]
+fn skipped_tests_make_the_accuracy_a_lower_bound() {
+    let place = TestDir::new();
+    let numbers = ["1", "2", "3", "4"];
+    let problem = json!({"problem_id": "p", "description": "Echo.", "all_test_cases": {"inputs": numbers, "outputs": numbers}});
+    write_rows(&place, "problems.jsonl", &[problem]);
+    write_rows(
+        &place,
+        "samples.jsonl",
+        &[json!({"task_id": "p", "solution": "print(1)"})],
+    );
+    let command = "coordinator evaluate --problems problems.jsonl --samples samples.jsonl --lang en";
+    place.shell(&format!("{command} --stop-on-first-failure"));
+
+    let run_dir = place.run_dir();
+    let printed = |words: &str| {
+        place
+            .shell(&format!(
+                "coordinator {}",
+                words.replace("RUN", run_dir.to_str().unwrap())
+            ))
+            .stdout
+    };
+    let text_of = |name: &str| fs::read_to_string(run_dir.join(name)).unwrap();
+
+    let line = "(accuracy: 25%) WA (test 2/4); the accuracy is a lower bound, with 2 tests skipped\n";
+    assert_has(&text_of("REPORT.txt"), line);
+    assert_has(&printed("show RUN p"), "at least 1 of 4 tests passed (2 skipped)");
+    printed("report RUN --html");
+    assert_has(&text_of("REPORT.html"), "≥ 1/4");
+
+    let mut file = json(&run_dir.join("summary.json"));
+    assert_eq!(file["summary"]["tiers"]["private"]["cases_skipped"], 2);
+    let checkpoint = json(&run_dir.join("eval_checkpoint.json"));
+    assert_eq!(checkpoint["eval_results"][0]["skipped_tests"], 2);
+
+    // An older release did not write this key.
+    let skipped = file["results"][0]
+        .as_object_mut()
+        .unwrap()
+        .remove("skipped_tests");
+    assert_eq!(skipped, Some(json!(2)));
+    fs::write(run_dir.join("summary.json"), file.to_string()).unwrap();
+
+    let table = printed("export RUN --to csv");
+    let mut rows = table.lines().map(|row| row.split(','));
+    let mut cells = rows.next().unwrap().zip(rows.next().unwrap());
+    assert!(cells.any(|cell| cell == ("skipped_tests", "2")), "{table}");
+}

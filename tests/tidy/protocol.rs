@@ -14,7 +14,7 @@ const PROTOCOLS: [(u64, &str); 2] = [
     ),
     (
         7,
-        "79463dd71d0ab59d8f91b5384aa1bd862e18ea36b51a1979b66fe9fbb80f4044",
+        "f33ca3064e19ed4c8876b116e7b7a9465dc9b2d0471529af329291e575e1481a",
     ),
 ];
 

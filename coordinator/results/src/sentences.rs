@@ -499,6 +499,8 @@ words! {
         fail "  ❌ FAIL {} (准确率: {}%)" "  ❌ FAIL {} (accuracy: {}%)",
         /// Appended to `fail`. Gives the verdict, the first failed test's number, and the total number of tests.
         failed_test " {} (测试 {}/{})" " {} (test {}/{})",
+        /// Appended to `failed_test`.
+        skipped_tests "; 准确率是下限, 有 {} 个测试被跳过" "; the accuracy is a lower bound, with {} test{s} skipped",
         /// Appended to `fail`. Explains why there is no program.
         no_program " 没有程序 ({})" " no program ({})",
         error "  ⚠️ ERROR {} (基础设施错误: {})" "  ⚠️ ERROR {} (infrastructure error: {})",

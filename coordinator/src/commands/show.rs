@@ -9,6 +9,7 @@ use clap::Args;
 use roundhouse_core::views::summary::SampleWorkers;
 use roundhouse_proto::KnownFault;
 use roundhouse_proto::diagnostic::Diagnostic;
+use roundhouse_proto::evaluation::view::describe_passed;
 use roundhouse_proto::problem::problem_name;
 use roundhouse_proto::shell::shell_path;
 use serde::Serialize;
@@ -383,7 +384,7 @@ impl ProblemDetails {
         let verdict = &evaluation.verdict;
         let score = match evaluation.points.zip(evaluation.points_max) {
             Some((points, max)) => format!("{points} of {max} points"),
-            None => format!("{} of {} tests passed", evaluation.passed, evaluation.total),
+            None => describe_passed(evaluation.passed, evaluation.skipped(), evaluation.total),
         };
         let first_failed = evaluation
             .tests

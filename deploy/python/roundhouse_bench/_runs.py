@@ -357,4 +357,12 @@ def _details_of(result: dict[str, Any], calls: list[dict[str, Any]]) -> dict[str
         "failure_cause": result.get("failure_cause", ""),
         "answered_by": result.get("answered_by", ""),
         "round_outcomes": ";".join(ROUND_OUTCOMES[it["passed"]] for it in result.get("round_results", [])),
+        "skipped_tests": _skipped_tests_of(result),
     }
+
+
+def _skipped_tests_of(result: dict[str, Any]) -> int:
+    """Counts the skipped tests that might have passed. Older releases wrote no `skipped_tests`."""
+    if result["passed"] or _row_of(result)["verdict"] == "CE":
+        return 0
+    return sum(test.get("not_run", False) for test in result.get("test_results", []))

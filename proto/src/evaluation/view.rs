@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::count_skipped;
 use crate::package::scoring::{GroupPoints, Points};
 use crate::{Case, CaseResult, Clip, Comparator, EvaluationReport, FailedCall, TaskType, TestSet, Verdict};
 
@@ -126,6 +127,20 @@ impl EvaluationView {
             groups: Vec::new(),
             tests,
         }
+    }
+
+    /// Like [`EvaluationReport::skipped`].
+    pub fn skipped(&self) -> u32 {
+        let not_run = self.tests.iter().filter(|test| test.not_run);
+        count_skipped(&self.verdict, not_run)
+    }
+}
+
+/// Says in English how many tests have passed. With skipped tests, that is a lower bound.
+pub fn describe_passed(passed: u32, skipped: u32, total: u32) -> String {
+    match skipped {
+        0 => format!("{passed} of {total} tests passed"),
+        _ => format!("at least {passed} of {total} tests passed ({skipped} skipped)"),
     }
 }
 

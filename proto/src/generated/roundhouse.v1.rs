@@ -3292,6 +3292,9 @@ pub struct ProblemDetails {
     /// The problem's tags in the data set.
     #[prost(string, repeated, tag = "12")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Tests that were skipped, and might have passed; 0 until the coordinator has read the report.
+    #[prost(uint64, tag = "13")]
+    pub skipped_tests_n: u64,
     /// The name of the worker on which the session ended, if it is recorded.
     #[prost(string, optional, tag = "60")]
     pub generation_worker: ::core::option::Option<::prost::alloc::string::String>,

@@ -11,6 +11,7 @@ use roundhouse_proto::{ProblemSpec, SessionEvent, Speaker};
 use super::round_points;
 use crate::files::blobs::BlobReader;
 use crate::files::error::ReportError;
+use crate::files::judged::read_report;
 use crate::files::ledger;
 use crate::files::test_runs::has_second_round;
 use crate::model::scores::{RoundEffect, RoundPoints, RoundResult, RoundStatistics, TesterAccuracy};
@@ -189,11 +190,18 @@ impl RoundResult {
             RoundOutcome::Judged { passed, .. } => (Some(*passed), None),
             RoundOutcome::Error(failure) => (None, Some(failure.message.clone())),
         };
+        let skipped_tests = match &round.report {
+            Some(report) if round.outcome.is_pass() == Some(false) => {
+                read_report(spec, report, blobs)?.skipped()
+            }
+            Some(_) | None => 0,
+        };
 
         Ok(Self {
             round: round.round,
             passed: round.outcome.is_pass(),
             passed_tests,
+            skipped_tests,
             points: round_points::points_of(spec, round, blobs)?,
             tester: round.passed_its_tests,
             error,

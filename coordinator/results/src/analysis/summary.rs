@@ -145,9 +145,8 @@ impl EvaluationTotals {
         self.failures.add(run, spec, problem, report);
         self.points.add(run, spec, problem, report);
 
-        let cases = report.map_or(&[][..], |report| &report.cases);
         self.suites.add(spec, report);
-        self.add_tiers(spec, cases);
+        self.add_tiers(spec, report);
 
         if let Some(report) = report {
             self.reused += usize::from(report.reused);
@@ -176,19 +175,24 @@ impl EvaluationTotals {
         failures
     }
 
-    /// Counts a sample's results for each tier. `cases` lists the tiers one after the other.
-    fn add_tiers(&mut self, spec: &ProblemSpec, cases: &[CaseResult]) {
-        let mut remaining = cases.iter();
+    /// Counts a sample's results for each tier. The report lists the tiers one after the other.
+    fn add_tiers(&mut self, spec: &ProblemSpec, report: Option<&EvaluationReport>) {
+        let has_skipped = report.is_some_and(|report| report.skipped() > 0);
+        let mut remaining = report.iter().flat_map(|report| &report.cases);
+
         for &(tier, case_count) in spec.tiers.iter().filter(|(_, count)| *count > 0) {
-            let passed = remaining
-                .by_ref()
-                .take(case_count as usize)
+            let cases: Vec<&CaseResult> = remaining.by_ref().take(case_count as usize).collect();
+            let passed = cases
+                .iter()
                 .filter(|case| case.verdict == Verdict::Accepted)
                 .count() as u64;
 
             let figures = self.tiers.entry(tier).or_default();
             figures.cases += u64::from(case_count);
             figures.cases_passed += passed;
+            if has_skipped {
+                figures.cases_skipped += cases.iter().filter(|case| case.not_run).count() as u64;
+            }
             figures.problems += 1;
             if passed == u64::from(case_count) {
                 figures.problems_passed += 1;
@@ -272,6 +276,7 @@ pub(crate) fn result(
             || super::warnings::has_lost_prompt(problem),
         test_count,
         passed_tests,
+        skipped_tests: 0,
         stop_reason: stop_reason.map(|reason| reason.to_string()),
         patched: generation.map_or_else(Vec::new, |generation| generation.patched.clone()),
         notes: generation.map_or_else(Vec::new, |generation| Remark::texts(&generation.notes)),

@@ -26,8 +26,10 @@ struct CheckpointEntry<'a> {
     test_count: u32,
     passed_tests: u32,
     test_statuses: Vec<&'a str>,
-    // Older files do not have this field.
+    // Older files do not have these fields.
     outcome: SampleOutcome,
+    #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
+    skipped_tests: u32,
 }
 
 /// Begins eval_checkpoint.json.
@@ -52,6 +54,7 @@ pub(crate) fn entry(result: &ProblemResult) -> Result<Bytes, ReportError> {
         passed_tests: result.passed_tests,
         test_statuses: statuses.collect(),
         outcome: result.outcome(),
+        skipped_tests: result.skipped_tests,
     };
     json(CHECKPOINT_FILE, &entry)
 }

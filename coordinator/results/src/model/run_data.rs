@@ -75,6 +75,9 @@ pub struct SampleTableRow {
     pub diagnosis: SampleDiagnosis,
     /// The number of passed tests.
     pub passed_tests: u32,
+    /// The number of tests that were skipped, and might have passed.
+    #[serde(default, skip_serializing_if = "roundhouse_proto::is_default")]
+    pub skipped_tests: u32,
     /// The total number of tests.
     pub tests: u32,
     /// The number of rounds in the session.
@@ -379,6 +382,7 @@ impl From<ProblemResult> for SampleTableRow {
             source_id: result.source_id,
             verdict,
             passed_tests: result.passed_tests,
+            skipped_tests: result.skipped_tests,
             tests: result.test_count,
             rounds: u32::try_from(result.rounds).unwrap_or(u32::MAX),
             tokens: result.tokens_used,

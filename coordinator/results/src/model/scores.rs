@@ -132,6 +132,9 @@ pub(crate) struct RoundResult {
     /// Whether the round's program passed. `None` if it has no verdict.
     pub(crate) passed: Option<bool>,
     pub(crate) passed_tests: Option<u32>,
+    /// The number of tests that were skipped, and might have passed.
+    #[serde(default, skip_serializing_if = "roundhouse_proto::is_default")]
+    pub(crate) skipped_tests: u32,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) points: Option<f64>,
     /// Whether the tester accepted the program. `None` if there was neither a test nor a review.

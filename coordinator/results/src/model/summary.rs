@@ -434,6 +434,9 @@ pub(crate) struct ModelWindow {
 pub(crate) struct TierFigures {
     pub(crate) cases: u64,
     pub(crate) cases_passed: u64,
+    /// If there are any, `cases_passed` and `problems_passed` are lower bounds.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) cases_skipped: u64,
     pub(crate) problems: u64,
     pub(crate) problems_passed: u64,
 }

@@ -412,7 +412,11 @@ fn reason(result: &ProblemResult, words: &ReportTexts) -> String {
     let tests = &result.test_results;
     if let Some((failed, test)) = result.first_failed() {
         let status = report_line(&test.status, STATUS_CHARS_MAX);
-        return fill(words.failed_test, &[&status, &(failed + 1), &tests.len()]);
+        let mut reason = fill(words.failed_test, &[&status, &(failed + 1), &tests.len()]);
+        if result.skipped_tests > 0 {
+            reason += &fill(words.skipped_tests, &[&result.skipped_tests]);
+        }
+        return reason;
     }
 
     match &result.stop_reason {

@@ -153,6 +153,7 @@ words! {
         points_by_round "各轮的平均得分" "Points by round",
         of_points "得分 {}/{}" "Points: {}/{}",
         of_tests "通过 {}/{} 个测试" "Tests passed: {}/{}",
+        at_least_of_tests "至少通过 {}/{} 个测试 (部分测试被跳过)" "Tests passed: at least {}/{} (some were skipped)",
         memory "内存" "Memory",
         exit_code "退出码" "Exit code",
         signal "信号" "Signal",

@@ -109,6 +109,7 @@ impl<'a> ReportBuilder<'a> {
         let had_failed_import = failure.is_some() && report.as_ref().is_some_and(has_failed_import);
         let points = points_of(spec, problem, report.as_ref());
         let passes_officially = report.as_ref().is_some_and(EvaluationReport::passes_officially);
+        let skipped_tests = report.as_ref().map_or(0, EvaluationReport::skipped);
 
         let examples = examples_of(spec, problem, self.blobs)?;
         let public_report = examples.as_ref().or(report.as_ref());
@@ -132,6 +133,7 @@ impl<'a> ReportBuilder<'a> {
             passed_public,
             public_score,
             had_failed_import,
+            skipped_tests,
             failure_cause: failure.as_ref().map(|failure| failure.cause),
             failure_message: failure.map(|failure| failure.message).unwrap_or_default(),
             ..result(self.run, self.run_dir, spec, problem, entries, self.blobs)?

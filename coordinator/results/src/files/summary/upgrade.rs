@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use roundhouse_proto::evaluation::count_skipped;
 use roundhouse_proto::{Tier, Verdict, old_sentences};
 
 use super::SummaryFile;
@@ -108,6 +109,14 @@ impl ProblemResult {
         // Before `joined` was written, a function's tests always ran in the program's process.
         if self.entry_point.is_some() {
             self.joined.get_or_insert(true);
+        }
+
+        // Before `skipped_tests` was written, only each test said whether it had run.
+        if !self.passed
+            && let Some((_, failed)) = self.first_failed()
+        {
+            let not_run = self.test_results.iter().filter(|test| test.not_run);
+            self.skipped_tests = count_skipped(&failed.status, not_run);
         }
     }
 }

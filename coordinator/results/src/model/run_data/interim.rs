@@ -36,6 +36,7 @@ fn row(problem: v1::ProblemDetails) -> SampleTableRow {
         verdict: problem.verdict,
         reason: problem.reason,
         passed_tests: count(problem.passed_tests_n),
+        skipped_tests: count(problem.skipped_tests_n),
         tests: count(problem.tests_n),
         rounds: count(problem.rounds_n),
         tokens: calls.tokens,

@@ -21,7 +21,7 @@ pub(crate) struct ProblemResult {
     #[serde(skip_deserializing)]
     pub(crate) problem_dir: String,
     pub(crate) code: Option<String>,
-    /// The fraction of tests that passed, in 0.0..=1.0.
+    /// The fraction of tests that passed, in 0.0..=1.0. With `skipped_tests`, it is a lower bound.
     #[serde(default)]
     pub(crate) accuracy: f64,
     pub(crate) passed: bool,
@@ -97,6 +97,9 @@ pub(crate) struct ProblemResult {
     pub(crate) test_count: u32,
     #[serde(default)]
     pub(crate) passed_tests: u32,
+    /// The number of tests that were skipped, and might have passed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) skipped_tests: u32,
     pub(crate) stop_reason: Option<String>,
     #[serde(default)]
     pub(crate) patched: Vec<String>,

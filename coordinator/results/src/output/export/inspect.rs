@@ -1,6 +1,7 @@
 //! Exports to Inspect's evaluation log (`inspect_ai.log.EvalLog`), which `inspect view` and `read_eval_log` can read.
 
 use roundhouse_proto::Usage;
+use roundhouse_proto::evaluation::view::describe_passed;
 use roundhouse_proto::run::benchmark::OFFICIAL_SCORE;
 use roundhouse_text::secrets::mask_label;
 use serde::Serialize;
@@ -228,7 +229,7 @@ fn sample(run: &ExportedRun, result: &ProblemResult) -> Result<Value, ExportErro
     if let Some(message) = result.failure() {
         sample["error"] = error(message);
     } else {
-        let tests = format!("{} of {} tests passed", result.passed_tests, result.test_count);
+        let tests = describe_passed(result.passed_tests, result.skipped_tests, result.test_count);
         sample["scores"] = json!({SCORER: {
             "value": if result.passed { "C" } else { "I" },
             "answer": result.code,

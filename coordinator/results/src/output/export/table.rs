@@ -104,6 +104,7 @@ fn columns(run: &ExportedRun, rows: &[SampleTableRow]) -> Vec<(&'static str, Exp
             "round_outcomes",
             ExportColumn::Text(run.results.iter().map(ProblemResult::round_outcomes).collect()),
         ),
+        ("skipped_tests", count(|sample| sample.skipped_tests.into())),
     ];
 
     if run.results.iter().any(|sample| sample.points_max.is_some()) {

@@ -249,7 +249,7 @@ fn tables_list_samples_and_escape_formulas() {
     assert!(
         csv.contains(
             "problem_002,b,0,failed,false,WA,0.5,2,1,1,passed,7,'=1+1,false,m,,Mine (mine.jsonl),\
-             easy,dp;math,2024-08-01,0.3,1.5,wrong_result,,unjudged;failed,,0,0.3,,,\r\n"
+             easy,dp;math,2024-08-01,0.3,1.5,wrong_result,,unjudged;failed,0,,0,0.3,,,\r\n"
         ),
         "{csv}"
     );

@@ -175,6 +175,7 @@ pub(super) fn failure(lang: ReportLanguage, files: &ProblemFiles, anchor: &str) 
     let values = context! {
         is_judged => evaluation.is_some(),
         passed => evaluation.map(|evaluation| evaluation.passed),
+        skipped => evaluation.map(EvaluationView::skipped),
         points,
         groups,
         total => evaluation.map(|evaluation| evaluation.total),

@@ -83,8 +83,16 @@ pub(super) async fn run_details(
 /// Reads evaluation reports. An unreadable one is skipped here; the run's final reports mention that it was lost.
 pub(super) struct ReportReader {
     blobs: BlobStore,
-    /// A cache of the first failing verdict in each report read so far.
-    verdicts: Mutex<HashMap<Digest, Option<Verdict>>>,
+    /// A cache of the failure in each report read so far.
+    verdicts: Mutex<HashMap<Digest, Option<ProgramFailure>>>,
+}
+
+/// What a row shows of a failed program's report.
+#[derive(Clone, Copy)]
+struct ProgramFailure {
+    /// The verdict of the first failed test.
+    verdict: Verdict,
+    skipped_tests: u32,
 }
 
 impl ReportReader {
@@ -137,10 +145,11 @@ impl ReportReader {
                 details.tests_n = (*total).into();
                 if passed < total
                     && let Some(report) = report
-                    && let Some(verdict) = self.verdict(report, reading_time)
+                    && let Some(failure) = self.failure(report, reading_time)
                 {
-                    let name: &str = verdict.into();
+                    let name: &str = failure.verdict.into();
                     details.verdict = name.to_owned();
+                    details.skipped_tests_n = failure.skipped_tests.into();
                 }
                 if spec.lacks_interactor && !problem.outcome.is_pass() {
                     details.reason = NOT_JUDGEABLE.to_owned();
@@ -150,10 +159,16 @@ impl ReportReader {
         details
     }
 
-    /// Returns the verdict of the first failed test. `reading_time` accumulates the time that this request has spent
+    /// Returns how a program has failed. `reading_time` accumulates the time that this request has spent
     /// reading from disk.
-    fn verdict(&self, report: &Payload, reading_time: &mut Duration) -> Option<Verdict> {
-        let read = || Some(self.read(report)?.deciding_failure()?.verdict);
+    fn failure(&self, report: &Payload, reading_time: &mut Duration) -> Option<ProgramFailure> {
+        let read = || {
+            let report = self.read(report)?;
+            Some(ProgramFailure {
+                verdict: report.deciding_failure()?.verdict,
+                skipped_tests: report.skipped(),
+            })
+        };
         let Payload::Blob(digest) = report else {
             return read();
         };
