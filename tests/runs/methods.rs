@@ -7,6 +7,7 @@ mod edits;
 mod faults;
 mod full_output;
 mod functions;
+mod host_trouble;
 mod long_calls;
 mod papers;
 mod preloading;

@@ -8,6 +8,8 @@
 //! `reads` records the files that the method reads, `offered` says what they contain later, and `earlier` gives the
 //! method the replies of its earlier versions.
 //!
+//! `clock` and `host_trouble` keep a busy or failing host from counting against the method.
+//!
 //! For debugging, `fault` and `traceback` say where a method has failed, and `terminal` connects it to the user.
 //!
 //! This module never passes an infrastructure error to the method, which might catch it and print a wrong answer.
@@ -15,10 +17,12 @@
 mod attempt;
 mod call_table;
 mod chat;
+mod clock;
 mod earlier;
 mod fault;
 mod function;
 mod host;
+mod host_trouble;
 mod installed;
 mod keep_alive;
 mod launch;

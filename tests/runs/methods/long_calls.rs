@@ -53,7 +53,9 @@ fn changing_requests_get_only_one_restart() {
     let server = late_server(&place);
 
     run(&place, &server, &[], 3);
-    assert_eq!(server.calls_n(), 2);
+
+    // The sample is lost and no crash, so the run repeats it three times, each without a restart.
+    assert_eq!(server.calls_n(), 2 + 3);
 }
 
 #[test]

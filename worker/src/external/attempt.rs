@@ -1,6 +1,7 @@
 //! One attempt of an external method on one sample, from the start of its process to the stored outcome.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use roundhouse_proto::text::last_chars;
 use roundhouse_proto::{
@@ -12,8 +13,10 @@ use tokio::sync::watch;
 
 use super::call_table::StepClaim;
 use super::chat::SPEAKERS;
+use super::clock::{MethodClock, TimeEnd};
 use super::fault::{MethodFault, joined_output};
 use super::host::MethodHost;
+use super::host_trouble::RECOVERY_WAIT;
 use super::installed::InstalledMethod;
 use super::launch::withheld_variables;
 use super::offered::OfferedMethods;
@@ -64,6 +67,8 @@ struct MethodRemains {
     stdout: String,
     stderr: String,
     has_returned_none: bool,
+    /// Whether it had to wait before it could write a file of another run.
+    has_waited_for_file: bool,
     counts: RequestCounts,
     /// Whether an earlier attempt has stored an ending. That would count for this attempt too, unless another follows.
     had_ending: bool,
@@ -114,6 +119,9 @@ impl<'a> MethodAttempt<'a> {
             Err(failure) => {
                 let ending = ending_of(&RequestCounts::default(), Some(crash_of(&failure.message, "")));
                 port.store(ending, Vec::new()).await?;
+                if failure.is_transient() {
+                    tokio::time::sleep(RECOVERY_WAIT).await;
+                }
                 return Err(SessionInterruption::from(failure).into());
             }
         };
@@ -124,17 +132,24 @@ impl<'a> MethodAttempt<'a> {
             MethodSession::new(self.task, self.method, self.sample, stored, model, port.clone());
         session.terminal = self.host.terminal.as_ref();
 
+        let clock = MethodClock::new(Duration::from_millis(self.method.timeout_ms), process.group());
         let input = self.input();
         let answer = process.answer(input.as_bytes());
         let mut is_exiting = self.host.is_exiting.subscribe();
         let ended = session
-            .serve(&mut server.requests, recorder.as_mut(), &mut is_exiting, answer)
+            .serve(
+                &mut server.requests,
+                recorder.as_mut(),
+                &mut is_exiting,
+                clock,
+                answer,
+            )
             .await;
-        if matches!(ended, Err(SessionStop::Timeout | SessionStop::WorkerExit)) {
+        if matches!(ended, Err(SessionStop::Timeout(_) | SessionStop::WorkerExit)) {
             process.stop().await;
         }
 
-        let remains = self.remains(process, server, had_ending);
+        let remains = self.remains(process, server, recorder.as_ref(), had_ending);
         if let Some(recorder) = &recorder {
             recorder.remove_directory();
         }
@@ -163,7 +178,13 @@ impl<'a> MethodAttempt<'a> {
     }
 
     /// Kills what is left of the method, and keeps its output without the secrets in it.
-    fn remains(&self, process: MethodProcess<'_>, server: MethodServer, had_ending: bool) -> MethodRemains {
+    fn remains(
+        &self,
+        process: MethodProcess<'_>,
+        server: MethodServer,
+        recorder: Option<&FileRecorder<'_>>,
+        had_ending: bool,
+    ) -> MethodRemains {
         let stdout = process.stdout();
         let stderr = process.stderr();
         let has_returned_none = process.has_returned_none();
@@ -176,6 +197,7 @@ impl<'a> MethodAttempt<'a> {
             stdout: mask.apply(&stdout),
             stderr: mask.apply(&stderr),
             has_returned_none,
+            has_waited_for_file: recorder.is_some_and(FileRecorder::has_waited),
             counts,
             had_ending,
         }
@@ -194,6 +216,10 @@ impl<'a> MethodAttempt<'a> {
             Ok(Ok(_)) | Err(_) => None,
         };
 
+        if matches!(ended, Ok(Err(ProcessError::Host(_) | ProcessError::Io(_)))) {
+            tokio::time::sleep(RECOVERY_WAIT).await;
+        }
+
         let (class, cause, event) = match ended {
             // The method may have given up because of a rate limit. The next attempt gets the stored replies at once.
             Ok(Ok(answer))
@@ -203,19 +229,31 @@ impl<'a> MethodAttempt<'a> {
                 (FailureClass::InfraRetry, ErrorCause::Loss, event.to_owned())
             }
             Ok(Ok(answer)) => return self.finish(&answer, session, remains, port).await,
-            Ok(Err(error)) if error.is_transient() => {
-                (FailureClass::InfraRetry, error.cause(), error.to_string())
+            Ok(Err(error)) if error.is_from_outside() => {
+                (FailureClass::InfraRetry, ErrorCause::Loss, error.to_string())
             }
             // Its client may have timed out. A restart helps only a method that repeats its requests: any other would
             // pay for new calls each time.
-            Ok(Err(error))
-                if session.has_step(StepClaim::Abandoned) && !session.has_step(StepClaim::Stored) =>
-            {
+            Ok(Err(error)) if session.has_step(StepClaim::Abandoned) => {
+                let class = if session.has_step(StepClaim::Stored) {
+                    FailureClass::Job
+                } else {
+                    FailureClass::InfraRetry
+                };
                 let event = format!("stopped waiting for a call or a test run, and {error}");
-                (FailureClass::InfraRetry, ErrorCause::Loss, event)
+                (class, ErrorCause::Loss, event)
             }
-            Ok(Err(error)) => (FailureClass::Job, error.cause(), error.to_string()),
-            Err(SessionStop::Timeout) => {
+            Ok(Err(error)) => (FailureClass::Job, ErrorCause::Crash, error.to_string()),
+            Err(SessionStop::Timeout(TimeEnd::Starved)) => {
+                let event = "did not end in time, because its host is too busy";
+                (FailureClass::InfraRetry, ErrorCause::Loss, event.to_owned())
+            }
+            // Two samples may wait for each other's files, so the clock runs during such a wait. A restart frees them.
+            Err(SessionStop::Timeout(TimeEnd::Used)) if remains.has_waited_for_file => {
+                let event = "did not end in time, after it had waited for a file of another run";
+                (FailureClass::InfraRetry, ErrorCause::Loss, event.to_owned())
+            }
+            Err(SessionStop::Timeout(TimeEnd::Used)) => {
                 let seconds = self.method.timeout_ms.div_ceil(1_000);
                 let event = format!("did not end within {seconds} s (`--method-timeout`)");
                 (FailureClass::Job, ErrorCause::Crash, event)

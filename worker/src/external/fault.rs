@@ -27,7 +27,7 @@ const STACK_HEADINGS: [&str; 3] = [
     "Fatal Python error:",
 ];
 /// A shell or a launcher that has lost its child to a signal exits with this number plus the signal's.
-const SIGNAL_EXIT_BASE: i32 = 128;
+pub(super) const SIGNAL_EXIT_BASE: i32 = 128;
 
 /// Whether this process has printed a method's standard error. One traceback is enough, since a faulty method usually
 /// fails on every problem.

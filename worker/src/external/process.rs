@@ -5,7 +5,6 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use roundhouse_proto::ErrorCause;
 use roundhouse_proto::wire::TEXT_MAX_BYTES;
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -14,7 +13,9 @@ use tokio::process::Child;
 use tokio::time::timeout;
 
 use super::attempt::MethodAttempt;
+use super::fault::SIGNAL_EXIT_BASE;
 use super::function::FunctionRunner;
+use super::host_trouble::ends_with_host_error;
 use super::launch::{MethodAddress, MethodLaunch};
 use super::log::MethodLog;
 use super::preload::{ForkedProcess, PreloadClaim};
@@ -31,6 +32,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 const STACK_SIGNALS: [Signal; 2] = [Signal::URG, Signal::WINCH];
 /// How long the runner may take after each of them.
 const STACK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The exit code with which the runner of a function says that its own files or its connection have failed.
+const RUNNER_FAILED: i32 = 74;
 
 /// A running method. Dropping it kills the method and the processes that it started.
 pub(super) struct MethodProcess<'a> {
@@ -70,31 +73,25 @@ pub(super) enum ProcessError {
     NotReturned,
     #[error("ended with {0}")]
     Status(ExitStatus),
+    #[error("ended with {0}")]
+    Killed(ExitStatus),
+    #[error("met an error of its host, and ended with {0}")]
+    Host(ExitStatus),
 }
 
 impl ProcessError {
     pub(super) fn status(&self) -> Option<ExitStatus> {
         match self {
-            Self::Status(status) => Some(*status),
+            Self::Status(status) | Self::Killed(status) | Self::Host(status) => Some(*status),
             Self::Io(_) | Self::TooLong | Self::ReturnedTooMuch | Self::NotReturned => None,
         }
     }
 
-    /// Returns who is at fault if no attempt succeeds.
-    pub(super) fn cause(&self) -> ErrorCause {
+    /// Whether the cause lies outside the method, so that another attempt may succeed.
+    pub(super) fn is_from_outside(&self) -> bool {
         match self {
-            Self::Io(_) => ErrorCause::Loss,
-            Self::TooLong | Self::ReturnedTooMuch | Self::NotReturned | Self::Status(_) => ErrorCause::Crash,
-        }
-    }
-
-    /// Whether the cause probably lies outside the method, so that another attempt may succeed.
-    pub(super) fn is_transient(&self) -> bool {
-        let killed_by = [Signal::KILL, Signal::TERM, Signal::HUP].map(|signal| Some(signal.as_raw()));
-        match self {
-            Self::Io(_) => true,
-            Self::TooLong | Self::ReturnedTooMuch | Self::NotReturned => false,
-            Self::Status(status) => killed_by.contains(&status.signal()),
+            Self::Io(_) | Self::Killed(_) | Self::Host(_) => true,
+            Self::TooLong | Self::ReturnedTooMuch | Self::NotReturned | Self::Status(_) => false,
         }
     }
 }
@@ -194,7 +191,7 @@ impl<'a> MethodProcess<'a> {
         };
 
         if !status.success() {
-            return Err(ProcessError::Status(status));
+            return Err(self.error_for(status));
         }
         let Some(runner) = &self.launch.runner else {
             return Ok(self.stdout());
@@ -205,6 +202,28 @@ impl<'a> MethodProcess<'a> {
             return Err(ProcessError::ReturnedTooMuch);
         }
         Ok(String::from_utf8_lossy_owned(answer))
+    }
+
+    /// Decides what has made the method exit with a failure.
+    fn error_for(&self, status: ExitStatus) -> ProcessError {
+        let outside_signals = [Signal::KILL, Signal::TERM, Signal::HUP].map(Signal::as_raw);
+        let signal = status
+            .signal()
+            .or(status.code().map(|code| code - SIGNAL_EXIT_BASE));
+        let has_runner_failed = self.launch.runner.is_some() && status.code() == Some(RUNNER_FAILED);
+
+        if signal.is_some_and(|signal| outside_signals.contains(&signal)) {
+            ProcessError::Killed(status)
+        } else if has_runner_failed || ends_with_host_error(&self.stderr()) {
+            ProcessError::Host(status)
+        } else {
+            ProcessError::Status(status)
+        }
+    }
+
+    /// Returns the id of the method's process group.
+    pub(super) fn group(&self) -> i32 {
+        self.launch.group()
     }
 
     /// Kills a method that has not ended, and reads the rest of its log. A function first prints where it is.

@@ -120,6 +120,11 @@ impl<'a> FileRecorder<'a> {
         symlink(lock_dir.join("written-files"), self.directory().join("locks"))
     }
 
+    /// Whether the method has had to wait for such a file. The answer is lost with [`Self::remove_directory`].
+    pub(super) fn has_waited(&self) -> bool {
+        self.directory().join("waited").exists()
+    }
+
     /// Adds the files of the process from which the method is forked.
     pub(super) fn inherit(&self, files: &MethodFiles) {
         self.reader.lock().inherit(files);

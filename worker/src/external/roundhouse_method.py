@@ -41,6 +41,8 @@ _MODULE = "__method__"
 _HERE = Path(__file__).parent
 # The modules through which Python's debuggers read their commands.
 _DEBUGGERS = ("bdb", "pdb")
+# The exit code which tells the worker that the code in this file has failed, and not the method.
+_RUNNER_FAILED = 74
 
 
 class RequestRefused(Exception):
@@ -188,6 +190,8 @@ class Problem:
             connection.request("POST", self._url.path + route, json.dumps(body).encode(), headers)
             response = connection.getresponse()
             reply: dict[str, Any] = json.load(response)
+        except ConnectionError as error:
+            _give_up(f"cannot reach the worker: {error}")
         finally:
             connection.close()
 
@@ -310,6 +314,21 @@ def _abort(log: int, frame: FrameType | None, reason: str) -> NoReturn:
     _exit(1)
 
 
+def _give_up(reason: str) -> NoReturn:
+    """Ends the process after a failure of the host. The method must not catch that, nor be blamed for it."""
+    try:
+        os.write(2, f"\n{reason}\n".encode(errors="replace"))
+    finally:
+        _exit(_RUNNER_FAILED)
+
+
+def _write_own_file(name: str, text: str) -> None:
+    try:
+        (_HERE / name).write_bytes(text.encode(errors="replace"))
+    except OSError as error:
+        _give_up(f"cannot write to `{_HERE}`: {error}")
+
+
 def _format_stack(innermost: FrameType | None) -> str:
     """Formats a stack that begins in the method's own code."""
     frames = list(traceback.walk_stack(innermost)) if innermost else []
@@ -380,12 +399,12 @@ def _main() -> NoReturn:
     status = 1
     try:
         # A new interpreter, as multiprocessing starts one, finds the method's functions through this file.
-        (_HERE / f"{_MODULE}.py").write_text(f"import roundhouse_method\nroundhouse_method._load({path!a})\n")
+        _write_own_file(f"{_MODULE}.py", f"import roundhouse_method\nroundhouse_method._load({path!a})\n")
         answer = _call(path, name, problem)
         if os.getpid() == process:
             if answer is None:
-                (_HERE / "none").touch()
-            (_HERE / "answer").write_bytes((answer or "").encode(errors="replace"))
+                _write_own_file("none", "")
+            _write_own_file("answer", answer or "")
         status = 0
     except BaseException as error:  # noqa: BLE001
         os.write(log, _describe(error).encode(errors="replace"))

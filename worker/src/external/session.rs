@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::call_table::{CallId, CallTable, StepClaim};
 use super::chat::{ChatRequest, model_list};
+use super::clock::{MethodClock, TimeEnd};
 use super::log::MethodLog;
 use super::reads::FileRecorder;
 use super::responses;
@@ -27,9 +28,6 @@ use super::terminal::DebugTerminal;
 use super::testing::{TestRun, TestRunKey};
 use crate::generate::{RoundTests, SessionPort, SessionTask};
 use crate::llm::{CallError, LanguageModel, ModelReply, SessionInterruption};
-
-/// The most that one wait counts against a method's timeout, if the worker shares the terminal.
-const TERMINAL_STEP: Duration = Duration::from_millis(250);
 
 /// The maximum number of calls in flight for one sample. It bounds what a crash wastes.
 const PARALLEL_CALLS_MAX: u32 = 16;
@@ -112,8 +110,8 @@ enum CallStep {
 
 /// Why a session stops before its method has ended.
 pub(super) enum SessionStop<E> {
-    /// The method has used up its time.
-    Timeout,
+    /// The method's time is over.
+    Timeout(TimeEnd),
     /// The worker is about to exit.
     WorkerExit,
     Interrupted(SessionInterruption),
@@ -164,21 +162,15 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         requests: &mut mpsc::Receiver<MethodRequest>,
         mut recorder: Option<&mut FileRecorder<'_>>,
         is_exiting: &mut watch::Receiver<bool>,
+        mut clock: MethodClock,
         end: impl Future<Output = T>,
     ) -> Result<T, SessionStop<P::Error>> {
         let mut end = std::pin::pin!(end);
-        let mut time_left = Duration::from_millis(self.method.timeout_ms);
 
         loop {
             // The method's clock stops while it waits for rate limits, for busy sandboxes, or for the user of a debugger.
             let awaits_call = self.calls_in_flight > 0 || !self.call_steps.is_empty();
             let is_own_time = !awaits_call && self.test_step.is_empty() && self.debuggers.is_empty();
-            // Ctrl-Z suspends a worker that shares the terminal, so such a worker counts time only in short steps.
-            let step = if self.terminal.is_some() {
-                TERMINAL_STEP
-            } else {
-                Duration::MAX
-            };
             let mut since = Instant::now();
             tokio::select! {
                 biased;
@@ -187,7 +179,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
                 Some(()) = self.debuggers.next() => {}
                 output = &mut end => return Ok(output),
                 () = until_true(is_exiting) => return Err(SessionStop::WorkerExit),
-                () = tokio::time::sleep(time_left.min(step)), if is_own_time => {}
+                () = tokio::time::sleep(clock.next_step()), if is_own_time => {}
                 Some(request) = requests.recv() => {
                     if let Some(recorder) = &mut recorder {
                         let began = Instant::now();
@@ -203,9 +195,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             self.answer_tests();
 
             if is_own_time {
-                time_left = time_left
-                    .checked_sub(since.elapsed().min(step))
-                    .ok_or(SessionStop::Timeout)?;
+                clock.count(since.elapsed()).map_err(SessionStop::Timeout)?;
             }
         }
     }

@@ -12,6 +12,7 @@ use crate::effects::{Effects, ProgressEvent};
 use crate::event::LinkId;
 use crate::job::Job;
 use crate::leases::take_back::AttemptEnd;
+use crate::limits::health::ReplicaId;
 use crate::record::{JobOutcome, LIBRARY_LISTS_MAX, PendingFile, StoreWrite, WORKER_NAME_BYTES_MAX};
 use crate::runs::pipeline::RunMode;
 
@@ -44,7 +45,7 @@ impl Coordinator {
                 return self.take_back(now, lease, AttemptEnd::Failed(&failure), effects);
             }
             JobResult::Failed { failure, .. } if failure.is_transient() => {
-                return self.take_back(now, lease, AttemptEnd::Failed(&failure), effects);
+                return self.attempt_failed(now, id, lease, &failure, effects);
             }
             JobResult::Failed { failure, .. } => {
                 // A method that has never worked says nothing about the model's server.
@@ -82,6 +83,32 @@ impl Coordinator {
         };
 
         self.settle(now, id, outcome, effects);
+    }
+
+    /// Ends an attempt after which another may succeed. If the host ends a method in every attempt, that is no crash, so
+    /// the run pauses after several such samples in a row.
+    fn attempt_failed(
+        &mut self,
+        now: EventTime,
+        id: JobId,
+        lease: LeaseId,
+        failure: &Failure,
+        effects: &mut Effects,
+    ) {
+        let offer = self
+            .runs
+            .get(&id.run)
+            .and_then(|run| run.replica_in(&self.fleet, &id));
+        let server = offer.map(ReplicaId::from_offer);
+        self.take_back(now, lease, AttemptEnd::Failed(failure), effects);
+
+        if let Some(server) = server
+            && let Some(run) = self.runs.get_mut(&id.run)
+            && run.is_lost_to_host(id.problem)
+        {
+            run.outages
+                .session_failed(server, id.problem, &failure.message, now.monotonic_ms);
+        }
     }
 
     /// Records a job's final outcome. This is the only place where a job is settled.

@@ -65,6 +65,8 @@ class WriteLocks:
         if try_lock(self.file, start, worker):
             return
 
+        # This file tells the worker that a timeout may not be the method's fault.
+        os.close(os.open(os.path.join(HERE, "waited"), os.O_WRONLY | os.O_CREAT, 0o600))
         os.write(2, os.fsencode(f"[waiting for `{path}`, which a sample of another run has written]\n"))
         while not try_lock(self.file, start, worker):
             time.sleep(0.05 + os.urandom(1)[0] / 2000)

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::{MethodEnding, SessionEvent};
+use roundhouse_proto::{ErrorCause, FailureClass, MethodEnding, SessionEvent};
 
 use super::{ProblemState, Run};
 
@@ -37,7 +37,7 @@ impl EndedSessions {
     fn add(&mut self, problem: &ProblemState) {
         if problem.has_generated() {
             self.has_finished = true;
-        } else if has_crashed(problem) {
+        } else if has_crashed(problem) && !is_lost_to_host(problem) {
             self.crash_count += 1;
         }
 
@@ -70,6 +70,12 @@ impl Run {
             && self
                 .problem(position)
                 .is_some_and(|(_, problem)| has_crashed(problem))
+    }
+
+    /// Whether something outside the method has ended it in every attempt at the sample at `position`.
+    pub(crate) fn is_lost_to_host(&self, position: u32) -> bool {
+        self.problem(position)
+            .is_some_and(|(_, problem)| is_lost_to_host(problem))
     }
 
     /// Whether the method never reached the model, because the endpoint refused its requests.
@@ -147,4 +153,11 @@ impl Run {
 
 fn has_crashed(problem: &ProblemState) -> bool {
     MethodEnding::last_in(&problem.events).is_some_and(|ending| ending.crash.is_some())
+}
+
+fn is_lost_to_host(problem: &ProblemState) -> bool {
+    let Some(Err(failure)) = problem.generation() else {
+        return false;
+    };
+    has_crashed(problem) && failure.class == FailureClass::InfraFatal && failure.cause == ErrorCause::Loss
 }
