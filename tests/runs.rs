@@ -28,6 +28,7 @@ mod large_data;
 mod losses;
 mod methods;
 mod missing_keys;
+mod missing_packages;
 mod naming;
 mod overlapping;
 mod placebos;

@@ -225,6 +225,8 @@ pub struct EvaluateWork {
     pub task: TaskType,
     /// How processes are started, and whether an earlier report may be reused.
     pub execution: Execution,
+    /// The Python packages that the benchmark provides. A worker does not judge a program that imports one which it lacks.
+    pub usual_packages: Vec<String>,
 }
 
 impl EvaluateWork {
@@ -325,6 +327,8 @@ pub enum FailureClass {
     InfraFatal,
     /// The job was cancelled.
     Cancelled,
+    /// The program imports one of [`EvaluateWork::usual_packages`], and the judge lacks it.
+    MissingPackage,
 }
 
 /// An infrastructure error. It never counts as a verdict on a program.
@@ -397,7 +401,7 @@ impl Failure {
     pub fn is_transient(&self) -> bool {
         match self.class {
             FailureClass::InfraRetry | FailureClass::InfraFatal | FailureClass::Cancelled => true,
-            FailureClass::Model | FailureClass::Job => false,
+            FailureClass::Model | FailureClass::Job | FailureClass::MissingPackage => false,
         }
     }
 }

@@ -158,34 +158,3 @@ fn staged_run_judges_programs_after_exhausting_budget() {
     );
     assert!(!ran.stdout.contains(FINISHED), "{}", ran.stdout);
 }
-
-#[test]
-fn missing_numpy_is_reported_before_run() {
-    let place = TestDir::new();
-    let made = place
-        .command("python3".as_ref())
-        .args(["-m", "venv", "--without-pip", "bare"])
-        .status();
-    assert!(made.unwrap().success());
-    let problem = json!({
-        "task_id": "HumanEval/0",
-        "prompt": "def twice(n):\n    \"\"\"Doubles n.\"\"\"\n",
-        "canonical_solution": "    return 2 * n\n",
-        "entry_point": "twice",
-        "test": "def check(candidate):\n    assert candidate(2) == 4\n",
-    });
-    fs::write(place.path().join("p.jsonl"), problem.to_string()).unwrap();
-    let flags = "run --problems p.jsonl --model reference --dry-run --python bare/bin/python3";
-    let ran = place.coordinator(&flags.split(' ').collect::<Vec<_>>());
-    assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-    assert!(
-        ran.stderr.contains("harness always has `numpy`"),
-        "{}",
-        ran.stderr
-    );
-    assert!(
-        ran.stderr.contains("bare/bin/python3 -m pip install numpy"),
-        "{}",
-        ran.stderr
-    );
-}

@@ -32,7 +32,7 @@ use tracing::Instrument;
 #[cfg(feature = "judge")]
 use self::judging::JobPriority;
 #[cfg(feature = "judge")]
-pub(crate) use self::judging::{JudgingResources, TestSets};
+pub(crate) use self::judging::{JudgingResources, PackageCheck, TestSets, WorkerLifetime};
 use self::model::{ConnectedModel, SessionModel};
 #[cfg(not(feature = "judge"))]
 use self::no_judging::JobPriority;

@@ -55,6 +55,7 @@ async fn judged(pool: &SandboxPool, program: &str, checker: &str, cases: &[(&str
             output_chars: 200,
             full_output: false,
             task: TaskType::Stdio,
+            usual_packages: Vec::new(),
         },
         program: Bytes::copy_from_slice(program.as_bytes()),
         tests: Arc::new(tests),

@@ -77,6 +77,7 @@ fn evaluation(program: &str, entry_point: &str, cases: &[&str]) -> LoadedEvaluat
             output_chars: OUTPUT_CHARS,
             full_output: false,
             task: TaskType::function(entry_point),
+            usual_packages: Vec::new(),
         },
         program: Bytes::copy_from_slice(program.as_bytes()),
         tests: Arc::new(TestSet {

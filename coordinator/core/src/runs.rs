@@ -8,6 +8,7 @@ pub(crate) mod hold;
 mod identity;
 pub mod load;
 pub(crate) mod losses;
+pub(crate) mod missing_packages;
 pub(crate) mod pause;
 pub mod pending_files;
 pub(crate) mod pipeline;

@@ -359,6 +359,11 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
                 "to finish this run, undo the edit and run `{resume}`; to measure the new version, keep it and repeat your command"
             )
         }
+        StallReason::NoPackage { .. } => {
+            format!(
+                "when programs can import it, resume the run with `{resume}`; the answers so far are kept"
+            )
+        }
         StallReason::NoCheckers => format!("press Ctrl-C, install `g++`, then resume with `{resume}`"),
         StallReason::OtherInterpreters { bound, .. } => {
             format!("press Ctrl-C, then choose a {bound} interpreter: `{resume} --python PATH`")

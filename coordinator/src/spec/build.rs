@@ -570,6 +570,7 @@ impl<'a> RunDraft<'a> {
             unused_tests: self.loaded.unused_tests.clone(),
             without_hidden_tests: self.without_hidden_tests(),
             environment: self.environment.clone(),
+            usual_packages: info.layout.usual_packages(self.language()).to_vec(),
             rules_of_variant: named.rules_of_variant.clone(),
             window: roundhouse_dataset::window(self.loaded, &self.selection),
             faulty: listed.faulty,

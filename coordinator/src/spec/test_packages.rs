@@ -1,51 +1,15 @@
 //! Checks before a run that the benchmark's Python packages are installed. Without them, correct programs would fail.
 
 use std::collections::BTreeSet;
-use std::thread::JoinHandle;
 
 use roundhouse_judge::language::{HIDDEN_PACKAGE_HINT, ModuleAbsence, PythonInstallation, USUAL_PACKAGES};
 use roundhouse_proto::diagnostic::Diagnostic;
 
 use crate::console::messages::in_backticks;
-use crate::messages::list::{MessageList, MessageReceiver};
-
-/// A [`check`] of a harness's packages on a thread of its own, because it starts the interpreter several times. Dropping
-/// this value waits for the thread, so that no warning is lost.
-pub(crate) struct BackgroundCheck(Option<JoinHandle<()>>);
-
-impl BackgroundCheck {
-    /// Starts the check. `receiver` gets its messages as soon as it ends.
-    pub(crate) fn start(
-        interpreter: &PythonInstallation,
-        harness_packages: &[String],
-        receiver: MessageReceiver,
-    ) -> Self {
-        let interpreter = interpreter.clone();
-        let harness_packages = harness_packages.to_vec();
-
-        let thread = std::thread::spawn(move || {
-            let mut messages = MessageList::default();
-            if let Err(error) = check(&interpreter, &BTreeSet::new(), &harness_packages, &mut messages) {
-                messages.warning(format!(
-                    "cannot check the packages of the benchmark's own harness: {error:#}"
-                ));
-            }
-            receiver(&mut messages);
-        });
-        Self(Some(thread))
-    }
-}
-
-impl Drop for BackgroundCheck {
-    fn drop(&mut self) {
-        if let Some(thread) = self.0.take() {
-            let _ = thread.join();
-        }
-    }
-}
+use crate::messages::list::MessageList;
 
 /// Checks that the sandboxed interpreter can import the packages that the tests need. A missing package that is listed
-/// only in `harness_packages` causes just a warning, since not every program needs it.
+/// only in `harness_packages` causes a warning. That is for `/judge`, which fails a program that imports such a package.
 ///
 /// # Errors
 /// Fails if a package that the tests need is missing. The error lists the packages and the remedy.

@@ -577,6 +577,8 @@ pub enum FailureClass {
     InfraFatal = 4,
     /// The job was cancelled.
     Cancelled = 5,
+    /// The program imports a package that its benchmark provides, and the judge lacks it.
+    MissingPackage = 6,
 }
 impl FailureClass {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -591,6 +593,7 @@ impl FailureClass {
             Self::InfraRetry => "FAILURE_CLASS_INFRA_RETRY",
             Self::InfraFatal => "FAILURE_CLASS_INFRA_FATAL",
             Self::Cancelled => "FAILURE_CLASS_CANCELLED",
+            Self::MissingPackage => "FAILURE_CLASS_MISSING_PACKAGE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -602,6 +605,7 @@ impl FailureClass {
             "FAILURE_CLASS_INFRA_RETRY" => Some(Self::InfraRetry),
             "FAILURE_CLASS_INFRA_FATAL" => Some(Self::InfraFatal),
             "FAILURE_CLASS_CANCELLED" => Some(Self::Cancelled),
+            "FAILURE_CLASS_MISSING_PACKAGE" => Some(Self::MissingPackage),
             _ => None,
         }
     }
@@ -1898,6 +1902,9 @@ pub struct EvaluateWork {
     /// With `statement_rule`: whether it applies only to public tests.
     #[prost(bool, tag = "18")]
     pub rule_is_for_public_only: bool,
+    /// The Python packages that the benchmark provides. A worker does not judge a program that imports one which it lacks.
+    #[prost(string, repeated, tag = "19")]
+    pub usual_packages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// How a program's processes are started, and whether a cached report may be used instead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -14,6 +14,8 @@ pub const OFFICIAL_SCORE: &str = "official";
 pub const SCORES_MAX: usize = 16;
 /// The maximum number of ways in which a run can deviate from its benchmark's protocol (at most one per setting).
 pub const DEPARTURES_MAX: usize = 64;
+/// The maximum number of packages that a benchmark can provide to its programs.
+pub const USUAL_PACKAGES_MAX: usize = 1_024;
 /// The maximum length in bytes of a title, an id prefix, or a score name.
 const LABEL_BYTES_MAX: usize = 100;
 
@@ -113,6 +115,9 @@ pub struct BenchmarkRules {
     /// specific one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub environment: Option<LocalEnvironment>,
+    /// The Python packages that the official harness provides. A program has no verdict if its judge lacks one that it imports.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub usual_packages: Vec<String>,
     /// The run's problems that the benchmark lists as faulty, by id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub faulty: BTreeMap<String, KnownFault>,

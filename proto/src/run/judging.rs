@@ -79,6 +79,7 @@ impl EvaluationSettings {
             full_output: false,
             task: problem.task.clone(),
             execution: self.execution,
+            usual_packages: Vec::new(),
         }
     }
 }

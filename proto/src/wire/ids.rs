@@ -23,7 +23,8 @@ same_words!(FailureClass {
     Job,
     InfraRetry,
     InfraFatal,
-    Cancelled
+    Cancelled,
+    MissingPackage
 });
 
 impl From<Digest> for Bytes {

@@ -5,6 +5,7 @@ use super::fields::{number_of, same_words};
 use super::languages::custom_id;
 use super::{FieldReader, WireError, v1};
 use crate::digest::{Digest, Payload};
+use crate::run::benchmark::USUAL_PACKAGES_MAX;
 use crate::task::TestSeparation;
 use crate::work::{
     EvaluateWork, Execution, FailedTries, GenerateWork, PromptSet, StartMode, StatementRule, Work,
@@ -137,6 +138,7 @@ impl From<EvaluateWork> for v1::EvaluateWork {
             harness: work.task.harness().copied().map(Into::into),
             separate: work.task.is_separate(),
             execution: Some(work.execution.into()),
+            usual_packages: work.usual_packages,
         }
     }
 }
@@ -175,6 +177,12 @@ impl TryFrom<v1::EvaluateWork> for EvaluateWork {
                 work.joined_open_braces,
             )?,
             execution: fields.required("execution", work.execution)?,
+            usual_packages: fields.texts(
+                "usual_packages",
+                work.usual_packages,
+                USUAL_PACKAGES_MAX,
+                NAME_MAX_BYTES,
+            )?,
         })
     }
 }

@@ -77,6 +77,7 @@ pub(crate) fn evaluation(program: &str, tests: &Arc<TestSet>, start: StartMode) 
                 audit_per_mille: 0,
                 reuse: false,
             },
+            usual_packages: Vec::new(),
         },
         program: Bytes::copy_from_slice(program.as_bytes()),
         tests: Arc::clone(tests),

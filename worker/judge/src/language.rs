@@ -19,7 +19,9 @@ pub(crate) use python::checkers;
 use python::drivers;
 pub(crate) use python::separate::TaskSide;
 pub(crate) use python::servers::{DRIVER as DRIVER_SERVER, FAST as FAST_SERVER, NATURAL as NATURAL_SERVER};
-pub use python::{ENVIRONMENT_FILE, HIDDEN_PACKAGE_HINT, ModuleAbsence, USUAL_PACKAGES, select_start_mode};
+pub use python::{
+    ENVIRONMENT_FILE, HIDDEN_PACKAGE_HINT, ModuleAbsence, PackageCache, USUAL_PACKAGES, select_start_mode,
+};
 pub(crate) use toolchain::{JoinedSource, SandboxContents, file_and_main_class, proof, script_argv};
 pub use toolchain::{JoinedTestsError, Toolchain};
 

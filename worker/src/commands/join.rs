@@ -529,8 +529,17 @@ fn start_judging(args: &JoinArgs, slots: u32) -> anyhow::Result<Result<JudgingRe
     use roundhouse_judge::language::{PythonInstallation, Toolchain};
     use roundhouse_judge::{SandboxPool, sandboxes_for};
 
+    use crate::slots::{PackageCheck, WorkerLifetime};
+
     let python = PythonInstallation::find(args.python.as_deref())?;
     let interpreter = python.examine()?.with_network(args.isolation.flags().network());
+    let lifetime = if args.with_parent {
+        WorkerLifetime::OneCommand
+    } else {
+        WorkerLifetime::Lasting
+    };
+    let packages = PackageCheck::new(interpreter.clone(), python.executable.clone(), lifetime);
+
     let slots = NonZeroUsize::new(slots as usize).unwrap_or(NonZeroUsize::MIN);
     let entry = std::env::current_exe().context("find this program's own file")?;
     let toolchains = Toolchain::find_all(args.languages.as_deref().unwrap_or(Language::all()));
@@ -548,7 +557,12 @@ fn start_judging(args: &JoinArgs, slots: u32) -> anyhow::Result<Result<JudgingRe
     // A local run has no other judge to compare them with.
     let libraries =
         (!args.with_parent).then(|| python.libraries().into_keys().map(|name| name + "\n").collect());
-    Ok(Ok(JudgingResources::new(pool, libraries, args.blobs.as_deref())))
+    Ok(Ok(JudgingResources::new(
+        pool,
+        libraries,
+        packages,
+        args.blobs.as_deref(),
+    )))
 }
 
 /// Returns the files and directories that programs must not be able to read.

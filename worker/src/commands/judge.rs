@@ -282,6 +282,7 @@ fn evaluation(
         output_chars: OUTPUT_CHARS,
         full_output: false,
         task: line.task.by_digest(),
+        usual_packages: Vec::new(),
     };
 
     let program = Bytes::from(line.source);

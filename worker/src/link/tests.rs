@@ -301,6 +301,7 @@ fn grant(seq: u64) -> JobGrant {
             output_chars: 100,
             full_output: false,
             task: TaskType::Stdio,
+            usual_packages: Vec::new(),
         }),
     }
 }

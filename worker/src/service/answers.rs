@@ -19,7 +19,7 @@ use roundhouse_dataset::judging::{self, JudgingChoices, ProblemRule};
 use roundhouse_dataset::sent::{self, SentRow};
 use roundhouse_dataset::{Benchmark, RowError, RowLayout, UnpackedProblem};
 use roundhouse_judge::LoadedEvaluation;
-use roundhouse_judge::language::Interpreter;
+use roundhouse_judge::language::{Interpreter, PackageCache};
 use roundhouse_proto::checker::{self, TESTLIB};
 use roundhouse_proto::lru_cache::LruCache;
 use roundhouse_proto::run::benchmark::NamedScores;
@@ -27,7 +27,7 @@ use roundhouse_proto::run::judging::limits_of;
 use roundhouse_proto::{Comparator, Digest, EvaluationSettings, FinishReason, Limits, ProblemSpec};
 
 use self::contest::ContestPackages;
-use self::packages::PackageCache;
+use self::packages::describe_missing;
 use self::request::{ANSWER_FIELDS, JudgeRequest, ROW_FIELDS, ROW_ID, check_fields, row_id, take_answer};
 use super::field::RequestField;
 use super::refusal::ServiceRefusal;
@@ -206,7 +206,7 @@ impl AnswerParser {
             .map_err(refuse)?;
 
         let needed = roundhouse_dataset::packages::imported_by_tests([problem]);
-        if let Some(why) = self.packages.describe_missing(&needed, "which its tests need")? {
+        if let Some(why) = describe_missing(&self.packages, &needed, "which its tests need")? {
             return Err(refuse(why));
         }
         let warnings = self.warnings(&layout, unpacked, choices, &prepared.spec)?;
@@ -234,7 +234,8 @@ impl AnswerParser {
         choices: &JudgingChoices,
         spec: &ProblemSpec,
     ) -> Result<Vec<String>, ServiceRefusal> {
-        let missing_packages = self.packages.describe_missing(
+        let missing_packages = describe_missing(
+            &self.packages,
             layout.usual_packages(choices.language),
             "which programs can use in the benchmark's own harness",
         )?;

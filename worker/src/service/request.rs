@@ -169,6 +169,7 @@ impl SubmittedProgram {
                 reuse: false,
                 ..Execution::default()
             },
+            usual_packages: Vec::new(),
         };
 
         let program = Bytes::copy_from_slice(self.code.as_bytes());

@@ -2,6 +2,7 @@
 //! result.
 
 mod metrics;
+mod packages;
 mod result_batch;
 mod test_sets;
 
@@ -20,6 +21,7 @@ use roundhouse_runtime::monitoring::MetricsSnapshot;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use self::metrics::JudgingMetrics;
+pub(crate) use self::packages::{PackageCheck, WorkerLifetime};
 use self::result_batch::{ResultBatch, WAIT_MAX};
 pub(crate) use self::test_sets::TestSets;
 use super::{JobResources, JobStop, MESSAGE_CHARS_MAX, decode, move_if_long};
@@ -36,6 +38,7 @@ pub(crate) struct JudgingResources {
     pool: SandboxPool,
     /// See [`Hello::libraries`].
     libraries: Option<String>,
+    packages: PackageCheck,
     /// Permits that limit how many programs may have their test set in memory. Each priority level of benchmark runs
     /// has its own semaphore.
     test_set_permits: Mutex<BTreeMap<i8, Arc<Semaphore>>>,
@@ -63,11 +66,17 @@ impl JobPriority {
 
 impl JudgingResources {
     /// Creates the judging state. `blobs` is the coordinator's blob directory, if it is on this host.
-    pub(crate) fn new(pool: SandboxPool, libraries: Option<String>, blobs: Option<&Path>) -> Self {
+    pub(crate) fn new(
+        pool: SandboxPool,
+        libraries: Option<String>,
+        packages: PackageCheck,
+        blobs: Option<&Path>,
+    ) -> Self {
         Self {
             results: ResultBatch::new(pool.sandboxes() + LOADED_AHEAD),
             pool,
             libraries,
+            packages,
             test_set_permits: Mutex::default(),
             test_sets: TestSets::new(blobs),
             judged: JudgingMetrics::default(),
@@ -186,6 +195,8 @@ impl JudgingResources {
             cancellation: sandboxes.clone(),
             ..LoadedEvaluation::new(work, program, tests)
         };
+
+        self.packages.check(&evaluation).await?;
 
         let evaluation = evaluation.with_cheapest_start();
         // A program that has waited for an identical one needs no new permit, since its test set is already loaded.

@@ -86,6 +86,7 @@ pub(crate) fn work(tests: &TestSet, start: StartMode) -> EvaluateWork {
             audit_per_mille: 0,
             reuse: false,
         },
+        usual_packages: Vec::new(),
     }
 }
 

@@ -83,7 +83,11 @@ impl Coordinator {
         for (link, grants) in grants {
             let leases: Vec<LeaseId> = grants.iter().map(|grant| grant.lease).collect();
             effects.send(link, CoordMsg::Jobs(grants));
-            for tests in leases.into_iter().filter_map(|lease| self.awaited_tests(lease)) {
+            for lease in leases {
+                let Some(tests) = self.awaited_tests(lease) else {
+                    continue;
+                };
+                self.reopen_tests_without_package(tests, effects);
                 self.send_failed_test(tests, effects);
             }
         }

@@ -98,9 +98,12 @@ impl Coordinator {
         }
     }
 
-    /// Returns why a run cannot use any of the reachable servers. Returns None if the run can use one, or if no server
-    /// is reachable.
+    /// Returns why a run must not start a session: its judges lack something, or it cannot use any of the reachable
+    /// servers. Returns None if no server is reachable.
     pub(crate) fn outage<'a>(&'a self, run: &'a Run) -> Option<&'a StallReason> {
+        if let Some(reason) = self.awaited_package(run) {
+            return Some(reason);
+        }
         if run.outages.is_empty() {
             return None;
         }

@@ -49,6 +49,7 @@ use crate::record::{
 use crate::run::{ModelAt, RunSpec, stored};
 use crate::runs::edits::MethodEdits;
 use crate::runs::losses::RetryScope;
+use crate::runs::missing_packages::PackageWait;
 use crate::runs::sources::CopyStage;
 use crate::views::status::StallReason;
 use crate::workers::fleet::FleetCapacity;
@@ -129,6 +130,9 @@ pub(crate) struct Run {
     pub(crate) outages: OutageTracker,
     pub(crate) backoffs: RunBackoffs,
     pub(crate) edits: MethodEdits,
+    pub(crate) package_wait: Option<PackageWait>,
+    /// Whether the run has named a package that its judges lack.
+    pub(crate) missing_package_reported: bool,
     /// Whether a staged run has started judging early because none of its unfinished sessions can continue.
     pub(crate) judges_early: bool,
     /// Set while the run is suspended.
@@ -205,6 +209,8 @@ impl Run {
             outages: OutageTracker::default(),
             backoffs: RunBackoffs::default(),
             edits: MethodEdits::default(),
+            package_wait: None,
+            missing_package_reported: false,
             judges_early: false,
             idle: None,
             reports_written: false,

@@ -44,6 +44,9 @@ impl Coordinator {
                 let failure = Failure::new(FailureClass::InfraRetry, error);
                 return self.take_back(now, lease, AttemptEnd::Failed(&failure), effects);
             }
+            JobResult::Failed { failure, .. } if failure.class == FailureClass::MissingPackage => {
+                return self.package_missed(now, id, lease, failure, effects);
+            }
             JobResult::Failed { failure, .. } if failure.is_transient() => {
                 return self.attempt_failed(now, id, lease, &failure, effects);
             }

@@ -86,6 +86,8 @@ impl Coordinator {
             return;
         };
         run.mode = RunMode::Running;
+        run.package_wait = None;
+        run.missing_package_reported = false;
 
         if self.reopen_errors(now, id, RetryScope::All, effects) {
             self.after_settling(id, now, effects);

@@ -88,6 +88,9 @@ pub enum StallReason {
     /// None of the evaluation workers that can judge the run's programs can run its checkers or interactors.
     #[error("no evaluation worker can run both the programs and their checkers or interactors")]
     NoCheckers,
+    /// Every judge lacks a package that the program of a round imports. `reason` names it, and says how to install it.
+    #[error("{reason}")]
+    NoPackage { reason: String },
     /// The run is pinned to an interpreter version that no connected worker has.
     #[error(
         "the programs of the run are judged by {bound}, but the evaluation workers only have {}; only runs with \
@@ -116,8 +119,8 @@ impl StallReason {
         )
     }
 
-    /// Whether this reason suspends the run until an API key works, a server responds or has a larger context, or an edit
-    /// is undone.
+    /// Whether this reason suspends the run until an API key works, a server responds or has a larger context, a package
+    /// is installed, or an edit is undone.
     pub fn is_pause(&self) -> bool {
         matches!(
             self,
@@ -125,6 +128,7 @@ impl StallReason {
                 | Self::NoAnswer { .. }
                 | Self::SmallContext { .. }
                 | Self::RepeatedFailure { .. }
+                | Self::NoPackage { .. }
                 | Self::EditedMethod { .. }
         )
     }
@@ -288,7 +292,7 @@ pub enum PauseCause {
     Crashes,
     /// A user paused the run.
     User,
-    /// The run's model is unavailable.
+    /// The run's model is unavailable, or the tests between its rounds need a package.
     NoModel,
     /// An answer has outgrown Ollama's context, and the run waits for a larger one.
     SmallContext,

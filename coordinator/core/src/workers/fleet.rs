@@ -475,6 +475,13 @@ impl Fleet {
         self.workers_with(role).any(|worker| worker.can_do(needs))
     }
 
+    /// Returns the evaluation workers that accept new jobs and meet the requirements.
+    pub(crate) fn judges_for(&self, needs: JobRequirements<'_>) -> impl Iterator<Item = WorkerId> {
+        self.workers_with(Role::Eval)
+            .filter(move |worker| worker.can_do(needs))
+            .map(|worker| worker.hello.worker)
+    }
+
     /// Returns the worker's first interpreter for a language.
     pub(crate) fn interpreter_of(&self, worker: WorkerId, language: Language) -> Option<&str> {
         self.workers.get(&worker)?.interpreters(language).next()

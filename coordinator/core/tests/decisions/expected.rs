@@ -547,6 +547,7 @@ pub(crate) fn final_grant(spec: &RunSpec, problem: u32, lease: LeaseId, attempt:
         output_chars: 1_000,
         full_output: false,
         task: TaskType::Stdio,
+        usual_packages: Vec::new(),
     };
     grant(evaluate(problem), lease, attempt, Work::Evaluate(work))
 }
@@ -573,6 +574,7 @@ pub(crate) fn tests_grant(
         output_chars: 1_000,
         full_output: false,
         task: TaskType::Stdio,
+        usual_packages: Vec::new(),
     };
     grant(tests(problem, round), lease, attempt, Work::Evaluate(work))
 }

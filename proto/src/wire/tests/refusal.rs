@@ -84,7 +84,7 @@ fn invalid_payloads_limits_and_failures_are_rejected() {
     refused!(samples::limits(), Limits, v1::Limits:
         processes = 1 << 32 => "field `processes` of {}: expected 0 to 4294967295, got 4294967296",
     );
-    let classes = "Model, Job, InfraRetry, InfraFatal, Cancelled";
+    let classes = "Model, Job, InfraRetry, InfraFatal, Cancelled, MissingPackage";
     refused!(samples::failures().remove(0), Failure, v1::Failure:
         class = 0 => format!("field `class` of {{}}: expected one of {classes}, got 0"),
         class = 6 => format!("field `class` of {{}}: expected one of {classes}, got 6"),

@@ -56,8 +56,8 @@ pub(super) fn limits() -> Limits {
 }
 
 pub(super) fn failures() -> Vec<Failure> {
-    use FailureClass::{Cancelled, InfraFatal, InfraRetry, Job, Model};
-    [Model, Job, InfraRetry, InfraFatal, Cancelled]
+    use FailureClass::{Cancelled, InfraFatal, InfraRetry, Job, MissingPackage, Model};
+    [Model, Job, InfraRetry, InfraFatal, Cancelled, MissingPackage]
         .map(|class| Failure::new(class, format!("no luck with {class:?}, 中文")))
         .into()
 }
@@ -429,6 +429,7 @@ pub(super) fn evaluate(comparator: Comparator) -> EvaluateWork {
         full_output: true,
         task: crate::TaskType::from_entry_point(Some("f".to_owned()), Some(Digest::compute(b"harness")))
             .with_separation(crate::TestSeparation::Separate),
+        usual_packages: vec!["numpy".to_owned()],
     }
 }
 

@@ -4,6 +4,7 @@ mod bytecode;
 pub(crate) mod checkers;
 pub(crate) mod drivers;
 mod installed;
+mod package_cache;
 pub(crate) mod separate;
 pub(crate) mod servers;
 mod start;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use roundhouse_sandbox::NetworkAccess;
 use serde::Deserialize;
 
+pub use package_cache::PackageCache;
 pub use start::select_start_mode;
 
 use super::{Interpreter, InterpreterError, MAIN_FILE, PythonInstallation, QUERY_SECONDS_MAX, command};

@@ -72,6 +72,7 @@ fn evaluation(language: Language) -> LoadedEvaluation {
         full_output: false,
         task: TaskType::Stdio,
         execution: Execution::default(),
+        usual_packages: Vec::new(),
     };
 
     LoadedEvaluation::new(work, program, Arc::new(TestSet { cases }))

@@ -245,6 +245,7 @@ pub(crate) fn work() -> EvaluateWork {
         statement_rule: None,
         output_chars: 100,
         full_output: false,
+        usual_packages: Vec::new(),
     }
 }
 

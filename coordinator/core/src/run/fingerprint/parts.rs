@@ -259,6 +259,8 @@ impl RunFingerprints {
             comparator_origin: _,
             part: _,
             left_out: _,
+            // These decide which workers may judge a program, and change no verdict.
+            usual_packages: _,
             // These only add remarks to the reports.
             file_title: _,
             warning: _,

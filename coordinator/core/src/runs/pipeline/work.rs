@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use roundhouse_proto::run::benchmark::ComparatorOrigin;
 use roundhouse_proto::{
     CaseRules, EvaluateWork, GenerateWork, JobId, JobKind, ProblemSpec, SessionEvent, StatementRule,
     TestSeparation, TesterMode, Work,
@@ -103,7 +104,15 @@ impl Run {
         let subject = self.job(id)?.subject.as_deref()?;
         let session = &self.spec.session;
         let evaluation = &self.spec.evaluation;
-        let work = evaluation.work(spec, session.language, subject.program.clone(), subject.cases);
+        let mut work = evaluation.work(spec, session.language, subject.program.clone(), subject.cases);
+
+        // An older release may have shown a failed import to the model, and a replay needs the same report.
+        let rules = &self.spec.data_set.benchmark;
+        let is_old_replay =
+            spec.recording.is_some() && rules.comparator_origin == ComparatorOrigin::OlderRelease;
+        if !(is_old_replay && matches!(id.kind, JobKind::RoundTests { .. })) {
+            work.usual_packages.clone_from(&rules.usual_packages);
+        }
 
         // A round's program is judged like a final one.
         if !super::rounds::has_round_rules(id.kind) {

@@ -14,7 +14,9 @@ use std::ops::RangeInclusive;
 use roundhouse_core::run::{ModelAt, PRIORITY_MAX, RunSpec, SOURCES_MAX, SUPERSEDED_MAX};
 use roundhouse_proto::check::{AnsweringModel, CHECKED_MODELS_MAX};
 use roundhouse_proto::diagnostic::Diagnostic;
-use roundhouse_proto::run::benchmark::{BenchmarkRules, DEPARTURES_MAX, SCORES_MAX, UnusedTests};
+use roundhouse_proto::run::benchmark::{
+    BenchmarkRules, DEPARTURES_MAX, SCORES_MAX, USUAL_PACKAGES_MAX, UnusedTests,
+};
 use roundhouse_proto::run::category::TAGS_MAX;
 use roundhouse_proto::wire::{
     CASES_MAX, FieldReader, NAME_MAX_BYTES, REASON_MAX_BYTES, TEMPLATES_MAX, WireError, v1,
@@ -246,7 +248,17 @@ fn check_benchmark(rules: &BenchmarkRules) -> Result<(), WireError> {
     }
 
     entries("data_set.benchmark.scores", rules.scores.len(), SCORES_MAX)?;
-    for label in rules.scores.keys().chain(&rules.id_prefix) {
+    entries(
+        "data_set.benchmark.usual_packages",
+        rules.usual_packages.len(),
+        USUAL_PACKAGES_MAX,
+    )?;
+    for label in rules
+        .scores
+        .keys()
+        .chain(&rules.id_prefix)
+        .chain(&rules.usual_packages)
+    {
         plain_text("data_set.benchmark", label, NAME_MAX_BYTES)?;
     }
     Ok(())

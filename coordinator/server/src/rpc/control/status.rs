@@ -257,6 +257,9 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
             "repeat the run's command to measure the new version; to finish this one, undo the edit first".to_owned()
         }
         StallReason::NoArguments => "start such a worker with `--allow-method-args`".to_owned(),
+        StallReason::NoPackage { .. } => {
+            "the run continues automatically when an evaluation worker with that package joins".to_owned()
+        }
         StallReason::NoCheckers => format!(
             "start a worker on a host with `g++`: `worker join --role eval --slots 8 {flags}`"
         ),

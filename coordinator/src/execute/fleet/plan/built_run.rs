@@ -111,15 +111,6 @@ fn note_needs_of_workers(draft: &RunDraft<'_>, messages: &mut MessageList) {
     let layout = &draft.loaded.info.layout;
     let packages = &draft.survey.packages;
 
-    for package in layout.usual_packages(draft.language()) {
-        if !packages.contains(package) {
-            messages.note(format!(
-                "this benchmark's own harness always has `{package}`; install it in the Python of every \
-                 evaluation worker, or programs that import it will fail"
-            ));
-        }
-    }
-
     if !packages.is_empty() {
         let names: Vec<&str> = packages.iter().map(String::as_str).collect();
         messages.note(format!(

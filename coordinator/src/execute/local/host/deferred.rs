@@ -31,7 +31,6 @@ const NEEDS_FILE: &str = "test-needs.json";
 #[serde(default)]
 struct TestNeeds {
     packages: BTreeSet<String>,
-    harness_packages: Vec<String>,
     /// The libraries of same-file tests, or `None` if the run has no such tests.
     libraries: Option<BTreeSet<String>>,
 }
@@ -68,7 +67,6 @@ pub(crate) fn store_needs(draft: &RunDraft<'_>, data_dir: &Path) -> anyhow::Resu
     let libraries = survey.libraries.iter().cloned();
     let needs = TestNeeds {
         packages: survey.packages.clone(),
-        harness_packages: draft.loaded.info.layout.usual_packages(draft.language()).to_vec(),
         libraries: survey.joined.is_some().then(|| libraries.collect()),
     };
 
@@ -112,15 +110,12 @@ pub(crate) fn check_needs(
     }
 
     // The directory may come from another user, and locating `a.b` would run the package `a` outside the sandbox.
-    let mut packages = needs.packages.iter().chain(&needs.harness_packages);
     ensure!(
-        packages.all(|name| !name.contains('.')),
+        needs.packages.iter().all(|name| !name.contains('.')),
         "{}: expected top-level packages",
         reading()
     );
-    printing(|messages| {
-        test_packages::check(interpreter, &needs.packages, &needs.harness_packages, messages)
-    })?;
+    printing(|messages| test_packages::check(interpreter, &needs.packages, &[], messages))?;
 
     if let Some(toolchain) = toolchain
         && let Some(libraries) = needs.libraries

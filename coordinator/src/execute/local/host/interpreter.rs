@@ -107,15 +107,18 @@ pub(crate) fn warn_of_other(python: &Path, run_dir: &Path) {
     }
 }
 
-/// Checks that `python` is the run's interpreter. `--python` may name another one only if the run's is gone, or if the
-/// run allows mixed versions. `resume` is the command that resumes the run, without `--python`.
+/// Checks that `python` is the run's interpreter. `--python` may name another one only if the run's is gone, if the
+/// run allows mixed versions, or if it adds a package that the run has lacked.
+///
+/// `resume` is the command that resumes the run, without `--python`.
 pub(crate) fn check_path(
     named: Option<&Path>,
     spec: &RunSpec,
     stored: &str,
-    python: &Path,
+    installation: &PythonInstallation,
     resume: &str,
 ) -> anyhow::Result<()> {
+    let python = &installation.executable;
     if usual_path(Path::new(stored)) == usual_path(python) {
         return Ok(());
     }
@@ -126,7 +129,8 @@ pub(crate) fn check_path(
         "the run began with the interpreter `{stored}`, not with `{}`",
         python.display()
     );
-    if named.is_some() && (is_gone || spec.evaluation.mixed_versions) {
+    let adds_package = || !added_packages(spec, Some(&installation.libraries())).is_empty();
+    if named.is_some() && (is_gone || spec.evaluation.mixed_versions || adds_package()) {
         warning!("{change}; programs fail if their packages are missing");
         return Ok(());
     }
@@ -137,6 +141,21 @@ pub(crate) fn check_path(
         format!("resume the run with `{resume} --python {}`", shell_word(&stored))
     };
     Err(exit_code::usage(format!("{change}, and verdicts depend on its packages")).hint(hint))
+}
+
+/// Returns those of today's `libraries` that the run's benchmark provides, and that the run has lacked so far.
+pub(crate) fn added_packages(
+    spec: &RunSpec,
+    libraries: Option<&BTreeMap<String, String>>,
+) -> BTreeMap<String, String> {
+    let (Some(before), Some(now)) = (&spec.observed.libraries, libraries) else {
+        return BTreeMap::new();
+    };
+    let usual = &spec.data_set.benchmark.usual_packages;
+
+    let mut added = now.clone();
+    added.retain(|name, _| usual.contains(name) && !before.contains_key(name));
+    added
 }
 
 /// Warns if the run in `run_dir` continues with other libraries than it began with.

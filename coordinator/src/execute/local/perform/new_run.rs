@@ -48,7 +48,7 @@ use crate::spec::build::{RunDraft, store_single_run};
 use crate::spec::environment;
 use crate::spec::inputs::{RunInputs, RunProblems};
 use crate::spec::model_servers::ModelServers;
-use crate::spec::test_packages::{self, BackgroundCheck};
+use crate::spec::test_packages;
 
 /// How a run has stopped.
 pub(super) struct RunExit {
@@ -120,10 +120,9 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
 
     let started = stamp();
     let draft = draft(run, &new.inputs, &problems)?;
-    let _package_check = match installation {
-        Some(installation) => new.check_host(installation, &draft).await?,
-        None => None,
-    };
+    if let Some(installation) = installation {
+        new.check_host(installation, &draft, &[]).await?;
+    }
 
     // An experiment has warned for all of its runs together.
     if run.part.is_none() {
@@ -285,7 +284,8 @@ impl<'a> NewRun<'a> {
         &self,
         python: &PythonInstallation,
         draft: &RunDraft<'_>,
-    ) -> anyhow::Result<Option<BackgroundCheck>> {
+        harness_packages: &[String],
+    ) -> anyhow::Result<()> {
         if let AnswerSource::Samples(samples) = &self.run.request.answers
             && self.run.machine().host.python.is_none()
         {
@@ -293,18 +293,7 @@ impl<'a> NewRun<'a> {
         }
 
         let survey = &draft.survey;
-        let harness_packages = draft.loaded.info.layout.usual_packages(draft.language());
-        // If the check can only warn, and the run costs no money, the run need not wait for it.
-        let background = if draft.given.is_some() && survey.packages.is_empty() {
-            Some(BackgroundCheck::start(
-                python,
-                harness_packages,
-                messages::print_all,
-            ))
-        } else {
-            printing(|messages| test_packages::check(python, &survey.packages, harness_packages, messages))?;
-            None
-        };
+        printing(|messages| test_packages::check(python, &survey.packages, harness_packages, messages))?;
 
         let languages = needed_languages(draft);
         for language in &languages {
@@ -320,7 +309,7 @@ impl<'a> NewRun<'a> {
             let data_dir = self.run.machine().data_dir.as_deref();
             proof::prove(self.run, python, &languages, &self.servers, data_dir).await?;
         }
-        Ok(background)
+        Ok(())
     }
 
     /// Checks that every model is available on the model servers, unless the run has its answers already.

@@ -379,13 +379,7 @@ impl ResumedRun<'_> {
 
         if let Some(stored) = &self.observed.python {
             let resume = foreground::resume_command(self.run, self.stages, self.path, servers);
-            interpreter::check_path(
-                python.path.as_deref(),
-                spec,
-                stored,
-                &installation.executable,
-                &resume,
-            )?;
+            interpreter::check_path(python.path.as_deref(), spec, stored, installation, &resume)?;
         }
         deferred::check_needs(spec, installation, toolchain.as_deref(), &self.data_dir)?;
 
@@ -426,16 +420,22 @@ impl ResumedRun<'_> {
         let has_tested_rounds = self.spec.session.runs_tests() && facts.libraries.is_some();
 
         if has_tested_rounds || new_rules::has_verdicts(&self.state) {
+            // No verdict depends on the lack of these packages, since the programs that import them have none.
+            let added = interpreter::added_packages(&self.spec, current.libraries.as_ref());
+            if let Some(libraries) = &mut facts.libraries {
+                libraries.extend(added);
+            }
             interpreter::warn_of_other_libraries(&facts, &current, self.path);
-            let has_moved = facts.python.is_some() && facts.python != current.python;
-            if !has_moved {
-                return Ok(());
+
+            if facts.python.is_some() && facts.python != current.python {
+                facts.python = current.python;
+                facts.toolchain = current.toolchain;
             }
         } else {
             facts.libraries = current.libraries;
+            facts.python = current.python;
+            facts.toolchain = current.toolchain;
         }
-        facts.python = current.python;
-        facts.toolchain = current.toolchain;
 
         if facts != self.observed {
             Arc::make_mut(&mut self.spec).observed = facts;

@@ -228,7 +228,7 @@ fn invalid_field_in_job_result_is_named() {
         kind = kind(v1::Evaluated { internal_error: Some(long(REASON_MAX_BYTES)), ..evaluated })
             => "field `evaluated.internal_error` of {}: expected at most 4096 bytes, got 4097",
         kind = Some(Kind::Failed(v1::Failed { failure: Some(v1::Failure::default()), unaccounted: 0 }))
-            => "field `failed.failure.class` of {}: expected one of Model, Job, InfraRetry, InfraFatal, Cancelled, got 0",
+            => "field `failed.failure.class` of {}: expected one of Model, Job, InfraRetry, InfraFatal, Cancelled, MissingPackage, got 0",
     );
 }
 
@@ -295,7 +295,7 @@ fn invalid_field_in_coordinator_message_is_named() {
         ),
         (
             Msg::TestReport(report),
-            "test_report.failed.class` of CoordMsg: expected one of Model, Job, InfraRetry, InfraFatal, Cancelled, \
+            "test_report.failed.class` of CoordMsg: expected one of Model, Job, InfraRetry, InfraFatal, Cancelled, MissingPackage, \
              got 0",
         ),
         (

@@ -87,7 +87,8 @@ async fn prepare(run: LocalRun<'_>, parent: &ParentProcess) -> anyhow::Result<(H
     new.check_environment(Some(&python), &mut problems)?;
 
     let draft = draft(run, &new.inputs, &problems)?;
-    new.check_host(&python, &draft).await?;
+    new.check_host(&python, &draft, layout.usual_packages(draft.language()))
+        .await?;
     printing(|messages| draft.announce(stamp(), messages));
 
     if layout.checks_references
