@@ -55,6 +55,8 @@ pub struct Hello {
     /// The installed Python modules that programs can import, sorted, one on each line. `None` if the worker judges nothing,
     /// or belongs to a local run.
     pub libraries: Option<String>,
+    /// Whether Python programs and their tests get a loopback device.
+    pub allows_loopback: bool,
     /// The time until the worker exits, in milliseconds. The worker is not assigned jobs that would run past that time.
     pub time_limit_ms: Option<u64>,
     /// The test sets in the worker's cache, most recently used first. The scheduler prefers this worker for jobs that

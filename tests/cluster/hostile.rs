@@ -65,6 +65,7 @@ fn hello() -> v1::WorkerMsg {
         session_languages: Vec::new(),
         allows_method_arguments: false,
         libraries: None,
+        allows_loopback: false,
         name: "stranger".to_owned(),
         slots: BTreeMap::from([(Role::Gen, 64)]),
         languages: Vec::new(),

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use roundhouse_tests::fleet::Fleet;
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, wait_until};
 use serde_json::{Value, json};
 
 /// Runs the coordinator with a test-specific cache directory, and with the test's fake `uv` if there is one.
@@ -205,6 +205,50 @@ fn environment_must_be_installed_before_judging() {
         summary["results"][0].to_string().contains("Small-One==1.0"),
         "{summary}"
     );
+}
+
+#[test]
+fn tests_that_open_sockets_need_the_flag() {
+    let place = TestDir::new();
+    let made = place.shell(
+        "chmod 755 . && python3 -m venv --without-pip env && touch env/roundhouse-environment \
+         && mkdir $(echo env/lib/python3*/site-packages)/small-1.0.dist-info \
+         && python3 -c 'import sys; print(\"%d.%d\" % sys.version_info[:2])'",
+    );
+    let version = made.stdout.trim();
+    export(
+        &place,
+        &format!(
+            "[environment]\npython = '{version}'\npackages = 'requirements.txt'\nexpects_loopback = true\n"
+        ),
+    );
+    write(&place.path().join("own/requirements.txt"), "small==1.0\n");
+    write_rows(
+        &place,
+        &["import socket; socket.create_server(('127.0.0.1', 0)); return 1"],
+    );
+
+    for flags in ["", " --name experiment"] {
+        let refused = run_coordinator(&place, &format!("{RUN} --python env/bin/python{flags}"));
+        assert_exit_and_stderr(&refused, 2, "add `--allow-loopback`");
+    }
+
+    let mut fleet = Fleet::start();
+    let python = format!("--python={}/env/bin/python", place.path().display());
+    fleet.join(&["--role=gen,eval", &python], &[]);
+    let submit = "submit --benchmark own --problems rows.jsonl --model reference";
+    let submitted = fleet.client_in(place.path(), &Vec::from_iter(submit.split(' ')));
+    assert_exit_and_stderr(&submitted, 0, "");
+    wait_until("the run says what it waits for", || {
+        fleet.runs()[0]
+            .to_string()
+            .contains("no evaluation worker has `--allow-loopback`")
+    });
+    assert_eq!(fleet.runs()[0]["generated_n"], 0);
+
+    fleet.join(&["--role=eval", "--allow-loopback", &python], &[]);
+    fleet.wait_for_rest();
+    assert_eq!(fleet.runs()[0]["passed_n"], 1);
 }
 
 #[test]

@@ -45,6 +45,7 @@ pub(super) fn hello(n: usize) -> Hello {
         session_languages: Vec::new(),
         allows_method_arguments: false,
         libraries: None,
+        allows_loopback: false,
         methods: Vec::new(),
     }
 }

@@ -233,6 +233,7 @@ impl Worker {
             session_languages: Vec::new(),
             allows_method_arguments: false,
             libraries: None,
+            allows_loopback: false,
             languages: if is_evaluating {
                 let interpreters = self.member.interpreters.iter();
                 let interpreters = interpreters.map(|name| (Language::Python3, (*name).to_owned()));

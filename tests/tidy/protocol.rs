@@ -14,7 +14,7 @@ const PROTOCOLS: [(u64, &str); 2] = [
     ),
     (
         7,
-        "f33ca3064e19ed4c8876b116e7b7a9465dc9b2d0471529af329291e575e1481a",
+        "3bbbef33e938cb5ad424dc7da5605304ffd977aff1063a2735925195e839dce9",
     ),
 ];
 

@@ -219,6 +219,7 @@ fn hello(slots: BTreeMap<Role, u32>) -> Hello {
         session_languages: Vec::new(),
         allows_method_arguments: false,
         libraries: None,
+        allows_loopback: false,
         name: format!("bench {worker}"),
         cores: slots.values().copied().max().unwrap_or(1),
         slots,

@@ -364,6 +364,7 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
                 "when programs can import it, resume the run with `{resume}`; the answers so far are kept"
             )
         }
+        StallReason::NoLoopback => "press Ctrl-C, then start a new run with `--allow-loopback`".to_owned(),
         StallReason::NoCheckers => format!("press Ctrl-C, install `g++`, then resume with `{resume}`"),
         StallReason::OtherInterpreters { bound, .. } => {
             format!("press Ctrl-C, then choose a {bound} interpreter: `{resume} --python PATH`")

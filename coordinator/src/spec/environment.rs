@@ -12,7 +12,7 @@ use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
-use crate::messages::list::MessageList;
+use crate::console::exit_code::{WithHint as _, usage};
 use crate::spec::benchmark::split;
 use crate::spec::inputs::ProblemOrigin;
 
@@ -95,19 +95,19 @@ pub fn difference(python: &Path, environment: &PythonEnvironment) -> anyhow::Res
     Ok(Some(reason))
 }
 
-/// If tests that open sockets will fail in this sandbox, adds a warning and returns it.
-pub fn warn_of_sockets(
-    environment: &PythonEnvironment,
-    flags: IsolationFlags,
-    messages: &mut MessageList,
-) -> Option<&'static str> {
-    if !environment.expects_loopback || flags.allow_loopback {
-        return None;
+/// Checks that the sandbox lets tests open sockets. Call it for a benchmark that has such tests.
+///
+/// # Errors
+/// Fails without `--allow-loopback`, because right programs would fail those tests.
+pub fn require_loopback(flags: IsolationFlags) -> anyhow::Result<()> {
+    if flags.allow_loopback {
+        return Ok(());
     }
 
-    let text = "some tests open sockets and fail without `--allow-loopback`, so the score may be too low";
-    messages.warning(text);
-    Some(text)
+    Err(
+        usage("some tests of this benchmark open sockets, so right programs would fail in this sandbox")
+            .hint("add `--allow-loopback`; programs still cannot reach this host or any network"),
+    )
 }
 
 #[cfg(test)]

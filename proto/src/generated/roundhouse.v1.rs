@@ -2077,6 +2077,9 @@ pub struct Hello {
     /// belongs to a local run.
     #[prost(string, optional, tag = "29")]
     pub libraries: ::core::option::Option<::prost::alloc::string::String>,
+    /// Whether Python programs and their tests get a loopback device.
+    #[prost(bool, tag = "30")]
+    pub allows_loopback: bool,
 }
 /// A limit on the combined CPU time of all processes in a control group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

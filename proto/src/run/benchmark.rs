@@ -118,6 +118,9 @@ pub struct BenchmarkRules {
     /// The Python packages that the official harness provides. A program has no verdict if its judge lacks one that it imports.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub usual_packages: Vec<String>,
+    /// Whether some tests open sockets, so that only a worker with `--allow-loopback` may judge the run.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub expects_loopback: bool,
     /// The run's problems that the benchmark lists as faulty, by id.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub faulty: BTreeMap<String, KnownFault>,

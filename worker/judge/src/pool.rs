@@ -211,6 +211,11 @@ impl SandboxPool {
         isolation_of(&self.containment)
     }
 
+    /// Whether Python programs get a loopback device.
+    pub fn allows_loopback(&self) -> bool {
+        self.interpreter().network == NetworkAccess::OwnLoopback
+    }
+
     /// Returns what the least isolated sandbox has and lacks.
     pub fn features(&self) -> &SandboxFeatures {
         &self.features

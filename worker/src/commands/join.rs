@@ -385,6 +385,7 @@ fn initial_hello(
         name,
         languages: Vec::new(),
         libraries: None,
+        allows_loopback: false,
         isolation: None,
         slots,
         cores,

@@ -204,6 +204,7 @@ fn hello() -> Hello {
         session_languages: Vec::new(),
         allows_method_arguments: false,
         libraries: None,
+        allows_loopback: false,
         methods: Vec::new(),
     }
 }

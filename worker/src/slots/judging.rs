@@ -87,6 +87,7 @@ impl JudgingResources {
     pub(crate) fn offer(&self, hello: &mut Hello) {
         hello.languages = self.pool.languages();
         hello.libraries.clone_from(&self.libraries);
+        hello.allows_loopback = self.pool.allows_loopback();
         hello.isolation = Some(self.pool.isolation());
         hello.cpu_limits = roundhouse_judge::cpu_limits();
         hello.test_sets = self.test_sets.most_recently_used(DIGESTS_MAX);

@@ -116,6 +116,7 @@ impl Coordinator {
                     language: run.spec.session.language,
                     minor: Some(minor),
                     checkers: run.checker_language,
+                    opens_sockets: run.spec.data_set.benchmark.expects_loopback,
                 };
                 self.fleet.can_do(worker, needs)
             }

@@ -406,6 +406,7 @@ impl Coordinator {
             language: run.spec.session.language,
             minor,
             checkers: run.checker_language,
+            opens_sockets: run.spec.data_set.benchmark.expects_loopback,
         }
     }
 

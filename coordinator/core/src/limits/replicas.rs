@@ -101,6 +101,9 @@ impl Coordinator {
     /// Returns why a run must not start a session: its judges lack something, or it cannot use any of the reachable
     /// servers. Returns None if no server is reachable.
     pub(crate) fn outage<'a>(&'a self, run: &'a Run) -> Option<&'a StallReason> {
+        if run.record.first_grant_ms.is_none() && self.lacks_loopback(run) {
+            return Some(&StallReason::NoLoopback);
+        }
         if let Some(reason) = self.awaited_package(run) {
             return Some(reason);
         }

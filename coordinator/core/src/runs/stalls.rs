@@ -179,7 +179,26 @@ impl Coordinator {
             return None;
         }
 
-        Some(StallReason::NoCheckers)
+        if self.lacks_loopback(run) {
+            Some(StallReason::NoLoopback)
+        } else {
+            Some(StallReason::NoCheckers)
+        }
+    }
+
+    /// Whether a run's tests open sockets, and there are judges, but none of them allows that.
+    pub(crate) fn lacks_loopback(&self, run: &Run) -> bool {
+        if !run.spec.data_set.benchmark.expects_loopback {
+            return false;
+        }
+
+        let needs = |opens_sockets| JobRequirements::Evaluation {
+            language: run.spec.session.language,
+            minor: None,
+            checkers: None,
+            opens_sockets,
+        };
+        self.fleet.serves(Role::Eval, needs(false)) && !self.fleet.serves(Role::Eval, needs(true))
     }
 
     /// Reports runs that have stalled or recovered, and suspends runs whose model is unavailable or whose judging
@@ -301,6 +320,7 @@ fn is_about_sessions(reason: &StallReason) -> bool {
             | StallReason::NoTime { role: Role::Eval, .. }
             | StallReason::NoInterpreter { .. }
             | StallReason::NoCheckers
+            | StallReason::NoLoopback
             | StallReason::OtherInterpreters { .. }
     )
 }

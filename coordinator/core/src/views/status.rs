@@ -88,6 +88,9 @@ pub enum StallReason {
     /// None of the evaluation workers that can judge the run's programs can run its checkers or interactors.
     #[error("no evaluation worker can run both the programs and their checkers or interactors")]
     NoCheckers,
+    /// The run's tests open sockets, and no evaluation worker allows that.
+    #[error("some tests open sockets, and no evaluation worker has `--allow-loopback`")]
+    NoLoopback,
     /// Every judge lacks a package that the program of a round imports. `reason` names it, and says how to install it.
     #[error("{reason}")]
     NoPackage { reason: String },

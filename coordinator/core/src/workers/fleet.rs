@@ -73,11 +73,13 @@ impl ConnectedWorker {
                 language,
                 minor,
                 checkers,
+                opens_sockets,
             } => {
                 let has_version = |name| minor.is_none_or(|minor| interpreter::minor(name) == minor);
 
                 self.interpreters(language).any(has_version)
                     && checkers.is_none_or(|language| self.judges(language))
+                    && (self.hello.allows_loopback || !opens_sockets)
             }
         }
     }

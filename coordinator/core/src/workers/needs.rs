@@ -26,6 +26,8 @@ pub(crate) enum JobRequirements<'a> {
         minor: Option<&'a str>,
         /// See [`checker_language`].
         checkers: Option<Language>,
+        /// Whether the tests need a loopback device.
+        opens_sockets: bool,
     },
 }
 
@@ -45,6 +47,7 @@ impl<'a> JobRequirements<'a> {
                 language: Language::Python3,
                 minor: Some(name),
                 checkers: None,
+                opens_sockets: false,
             } => name.into(),
             Self::Session { .. } | Self::Evaluation { .. } => format!("{self:?}").into(),
         }

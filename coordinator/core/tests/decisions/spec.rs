@@ -315,6 +315,7 @@ pub(crate) fn hello(n: u8, generation: u32, evaluation: u32) -> Box<Hello> {
         session_languages: Vec::new(),
         allows_method_arguments: false,
         libraries: None,
+        allows_loopback: false,
         methods: Vec::new(),
     })
 }

@@ -138,6 +138,7 @@ fn joined(link: usize) -> Event {
             session_languages: Vec::new(),
             allows_method_arguments: false,
             libraries: None,
+            allows_loopback: false,
             methods: Vec::new(),
         }),
     }

@@ -424,7 +424,9 @@ fn find_interpreter(
 
     if let Some(needed) = needed {
         environment::check(&interpreter, needed, origin, &rule.layout.format)?;
-        printing(|messages| environment::warn_of_sockets(needed, args.isolation.flags(), messages));
+        if needed.expects_loopback {
+            environment::require_loopback(args.isolation.flags())?;
+        }
     }
     if args.purpose() == RowPurpose::Score {
         printing(|messages| test_packages::check(&interpreter, &survey.packages, &[], messages))?;

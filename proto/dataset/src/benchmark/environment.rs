@@ -37,7 +37,7 @@ pub struct PythonEnvironment {
     pub packages: Vec<String>,
     /// The NLTK data that the tests read, such as `corpora/stopwords`.
     pub nltk_data: Vec<String>,
-    /// Whether some tests open sockets. This only triggers a warning, and does not grant any access.
+    /// Whether some tests open sockets. A run then needs `--allow-loopback`; the key itself grants no access.
     pub expects_loopback: bool,
 }
 

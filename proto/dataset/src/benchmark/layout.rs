@@ -262,6 +262,10 @@ impl RowLayout {
             id_prefix: self.id_prefix.clone(),
             has_checkers: self.checker.is_some() || self.has_row_checkers() || self.has_variant_checkers(),
             counts_harness_idioms: self.counts_harness_idioms,
+            expects_loopback: self
+                .environment
+                .as_ref()
+                .is_some_and(|needed| needed.expects_loopback),
             harness_revision: self.harness_revision,
             time_limit_flag: self.time_limit_flag,
             ..BenchmarkRules::default()

@@ -96,6 +96,7 @@ impl From<Hello> for v1::Hello {
             slots: hello.slots.into_iter().map(Into::into).collect(),
             languages: hello.languages.into_iter().map(Into::into).collect(),
             allows_method_arguments: hello.allows_method_arguments,
+            allows_loopback: hello.allows_loopback,
             libraries: hello.libraries,
             custom_session_languages: custom.into_iter().map(custom_id).collect(),
             session_languages: built_in.into_iter().map(number_of::<_, v1::Language>).collect(),
@@ -131,6 +132,7 @@ impl TryFrom<v1::Hello> for Hello {
             session_languages: fields
                 .session_languages(hello.session_languages, &hello.custom_session_languages)?,
             allows_method_arguments: hello.allows_method_arguments,
+            allows_loopback: hello.allows_loopback,
             libraries: hello
                 .libraries
                 .map(|list| fields.text("libraries", list))

@@ -528,6 +528,7 @@ pub(super) fn hello() -> Hello {
         session_languages: vec![Language::Cpp, perl()],
         allows_method_arguments: true,
         libraries: Some("numpy".to_owned()),
+        allows_loopback: true,
         methods: vec![method()],
     }
 }
@@ -569,6 +570,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
         session_languages: Vec::new(),
         allows_method_arguments: true,
         libraries: Some("numpy".to_owned()),
+        allows_loopback: true,
         ..hello()
     };
     let isolations = [Isolation::None, Isolation::Partial, Isolation::FullNocg].map(|isolation| Hello {

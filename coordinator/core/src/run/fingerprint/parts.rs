@@ -261,6 +261,7 @@ impl RunFingerprints {
             left_out: _,
             // These decide which workers may judge a program, and change no verdict.
             usual_packages: _,
+            expects_loopback: _,
             // These only add remarks to the reports.
             file_title: _,
             warning: _,

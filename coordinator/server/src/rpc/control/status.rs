@@ -260,6 +260,10 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
         StallReason::NoPackage { .. } => {
             "the run continues automatically when an evaluation worker with that package joins".to_owned()
         }
+        StallReason::NoLoopback => format!(
+            "start a worker in the benchmark's environment: `worker join --role eval --slots 8 --python PATH \
+             --allow-loopback {flags}`"
+        ),
         StallReason::NoCheckers => format!(
             "start a worker on a host with `g++`: `worker join --role eval --slots 8 {flags}`"
         ),

@@ -30,12 +30,14 @@ use crate::plan::older_releases::packages::InheritanceScope;
 use crate::plan::older_releases::protocol::EarlierSettings;
 use crate::plan::renewal::{CurrentModel, note_kept_baseline};
 use crate::plan::token_limit::{ComparisonLimits, ReasoningCheck};
-use crate::plan::{KnownRun, Planner, ReuseScope, StoredRun, StoredRuns, WantedRun, neighbours, reasons};
+use crate::plan::{
+    Action, KnownRun, Planner, ReuseScope, StoredRun, StoredRuns, WantedRun, neighbours, reasons,
+};
 use crate::request::machine::Machine;
 use crate::request::{Approval, Reuse, RunPurpose, RunRequest, Stages};
 use crate::spec::build::RunDraft;
 use crate::spec::model_servers::ModelServers;
-use crate::spec::{announcement, presets};
+use crate::spec::{announcement, environment, presets};
 
 /// A run with its step. Its problems are read again when it starts, so that only one data set is held at a time.
 pub(super) type PlannedLocalRun = PlannedRun<Machine, LocalSetup>;
@@ -200,6 +202,9 @@ impl<'a> DirectoryPlanner<'a> {
                     .hint("remove one, or give each server a name of its own with `endpoint = \"NAME=URL\"`")
             })?;
         usual.check(&wanted, &spec, &step, &self.stored)?;
+        if spec.data_set.benchmark.expects_loopback && matches!(step.action, Action::Ask | Action::Reuse(_)) {
+            environment::require_loopback(run.isolation())?;
+        }
         reply_sources.retain(|name| step.sources().iter().all(|source| source.name != *name));
 
         // A run that gets stored replies does not simply ask again.

@@ -93,7 +93,7 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     let mut new = NewRun::resolve(run).await?;
 
     let cache = &run.machine().problem_cache;
-    let mut problems = run.announcing(|messages| new.inputs.load_with(options, cache, messages))?;
+    let problems = run.announcing(|messages| new.inputs.load_with(options, cache, messages))?;
     if run.part.is_none() {
         cache.forget_listings();
     }
@@ -114,7 +114,7 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
         Texts::for_language(options.lang.unwrap_or_default()),
     );
     if !run.is_dry() {
-        new.check_environment(installation, &mut problems)?;
+        new.check_environment(installation, &problems)?;
         console.header(problems.title(), problems.given.is_none().then_some(&session));
     }
 
@@ -252,11 +252,11 @@ impl<'a> NewRun<'a> {
         Ok(new)
     }
 
-    /// Checks the Python environment that the benchmark needs, and records any warning about it for the report.
+    /// Checks the Python environment that the benchmark needs, and that its tests can open their sockets.
     fn check_environment(
         &self,
         python: Option<&PythonInstallation>,
-        problems: &mut RunProblems,
+        problems: &RunProblems,
     ) -> anyhow::Result<()> {
         let layout = &problems.loaded.info.layout;
         let Some(needed) = &layout.environment else {
@@ -266,14 +266,9 @@ impl<'a> NewRun<'a> {
         if let Some(python) = python {
             environment::check(python, needed, &problems.origin, &layout.format)?;
         }
-        if let Some(warning) =
-            printing(|messages| environment::warn_of_sockets(needed, self.run.isolation(), messages))
-        {
-            problems
-                .origin
-                .benchmark
-                .warning
-                .get_or_insert_with(|| warning.to_owned());
+        // A later stage keeps the rules of its baseline, which an older release may have begun.
+        if needed.expects_loopback && self.run.request.options.stage.is_none() {
+            environment::require_loopback(self.run.isolation())?;
         }
         Ok(())
     }

@@ -151,6 +151,7 @@ pub(super) async fn join_idle_worker(channel: &AuthenticatedChannel) {
         session_languages: Vec::new(),
         allows_method_arguments: false,
         libraries: None,
+        allows_loopback: false,
         methods: Vec::new(),
     };
     let (to_coordinator, outgoing) = mpsc::channel::<v1::WorkerMsg>(64);

@@ -78,13 +78,13 @@ async fn prepare(run: LocalRun<'_>, parent: &ParentProcess) -> anyhow::Result<(H
         let python = interpreter::find(Some(host.python.as_ref().unwrap_or(&parent.python)))?;
         proof::prove(run, &python, options.language.as_slice(), &new.servers, None).await?;
     }
-    let mut problems = printing(|messages| new.inputs.load(options, messages))?;
+    let problems = printing(|messages| new.inputs.load(options, messages))?;
 
     let layout = Arc::clone(&problems.loaded.info.layout);
     let environment_id = layout.environment.as_ref().map(PythonEnvironment::id);
     let chosen_python = environment::python(host.python.as_deref(), environment_id.as_deref());
     let python = interpreter::find(Some(chosen_python.as_ref().unwrap_or(&parent.python)))?;
-    new.check_environment(Some(&python), &mut problems)?;
+    new.check_environment(Some(&python), &problems)?;
 
     let draft = draft(run, &new.inputs, &problems)?;
     new.check_host(&python, &draft, layout.usual_packages(draft.language()))
