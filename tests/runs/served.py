@@ -37,6 +37,9 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         self.rfile.read(int(self.headers["Content-Length"]))
         record("call", model, self.headers.get("Authorization"))
+        if take("die-and-stall"):
+            Path("stall").touch()
+            os._exit(7)
         if take("die") or Path("die-always").exists():
             os._exit(7)
         if take("hang"):
@@ -53,6 +56,8 @@ stubborn = subprocess.Popen(["env", "-i", "sh", "-c", "trap '' TERM; exec sleep 
 environment = None if os.environ.get("SPT_NOENV") else {}
 detached = subprocess.Popen(["sleep", "120"], env=environment, start_new_session=True)
 record("start", model, os.getpid(), stubborn.pid, detached.pid)
-if model == "slow":
+if Path("stall").exists():
+    record("port", port)
+if model == "slow" or Path("stall").exists():
     threading.Event().wait(120)
 ThreadingHTTPServer(("127.0.0.1", port), Handler).serve_forever()

@@ -1,13 +1,15 @@
 //! Tests of `--serve`: runs, experiments and workers that start their own model server.
 
 use std::fs::{self, File};
+use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::SystemTime;
 
 use roundhouse_tests::fleet::Fleet;
+use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::processes::{is_alive, kill_9};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, wait_until};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, json, wait_until};
 use serde_json::json;
 
 use super::evaluating::write_rows;
@@ -106,6 +108,86 @@ fn only_run(place: &TestDir) -> std::path::PathBuf {
         .map(|it| it.unwrap().path())
         .find(|it| it.is_dir())
         .unwrap()
+}
+
+/// Starts a server of the test's own, on the port that the command of `--serve` has logged and not bound.
+fn take_port(place: &TestDir, response: ScriptedResponse) -> ModelServer {
+    wait_until("the command has its port", || !events(place, "port").is_empty());
+    let port: u16 = events(place, "port")[0][0].parse().unwrap();
+
+    let server = ModelServer::start_at((Ipv4Addr::LOCALHOST, port).into(), move |_| response.clone());
+    server.set_models(&["m", "bad"]);
+    server
+}
+
+fn was_asked(server: &ModelServer) -> bool {
+    server.requests().iter().any(|request| request.path != "/health")
+}
+
+fn right_answer() -> ScriptedResponse {
+    ScriptedResponse::text("```python\nprint(2 * int(input()))\n```")
+}
+
+fn spawn(command: &mut Command) -> Child {
+    command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap()
+}
+
+#[test]
+fn other_server_on_the_port_is_not_scored() {
+    let place = lab();
+    write(&place, "stall", "");
+    let child = spawn(&mut new_run(&place, "bad"));
+    let other = take_port(&place, right_answer());
+
+    let ran = ProcessOutput::of(child.wait_with_output().unwrap());
+    assert_has(&ran.stderr, "to another program");
+    assert_eq!((ran.code, was_asked(&other)), (Some(1), false));
+}
+
+#[test]
+fn run_stops_if_the_port_is_taken_during_a_restart() {
+    let place = lab();
+    write(&place, "die-and-stall", "");
+    let child = spawn(&mut new_run(&place, "bad"));
+    let _other = take_port(&place, ScriptedResponse::refusal(503, "overloaded", "busy"));
+
+    let ran = ProcessOutput::of(child.wait_with_output().unwrap());
+    assert_has(&ran.stderr, "to another program");
+    assert_eq!(ran.code, Some(1));
+}
+
+#[test]
+fn worker_does_not_offer_another_server_on_its_port() {
+    let (place, mut fleet) = (lab(), Fleet::start());
+    write(&place, "stall", "");
+    let serve = format!("env -C '{}' {SERVE}", place.path().join("lab").display());
+    let worker = fleet.join(&["--role=gen", "--model=bad", "--serve", &serve], &[]);
+    let _other = take_port(&place, right_answer());
+
+    assert_eq!(fleet.wait_for_worker(worker).code(), Some(1));
+    assert_has(&fleet.worker_output(worker), "to another program");
+}
+
+#[test]
+fn container_engine_may_listen_for_the_server() {
+    let place = lab();
+    write(&place, "docker", "echo port $2 >> events\nsleep 120\n");
+    let flags = [
+        "--problems=first.jsonl",
+        "--method=direct",
+        "--model=m",
+        "--serve=sh docker run {port}",
+    ];
+    let child = spawn(&mut run_in_lab(&place, &flags));
+    let engine = take_port(&place, right_answer());
+
+    let ran = ProcessOutput::of(child.wait_with_output().unwrap());
+    assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+    assert!(was_asked(&engine));
 }
 
 #[test]

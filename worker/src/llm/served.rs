@@ -1,13 +1,16 @@
 //! `--serve`: a model server that this process starts, keeps running, and stops.
 //!
 //! A thread supervises the server, so that it can outlive the runs that use it. The server has the same port after a
-//! restart, and the calls in between are retried like those of any other outage.
+//! restart, and the calls in between are retried like those of any other outage. If another program takes that port, the
+//! server has failed for good, and its user must stop calling it.
 
 mod command;
+mod port;
 mod process;
+mod sockets;
 
+use std::collections::BTreeSet;
 use std::io;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -19,13 +22,17 @@ use roundhouse_runtime::log::Message;
 use roundhouse_text::quote::quoted;
 
 pub use self::command::{ServeArgs, ServeCommand, ServeOptions, with_home};
+use self::port::{PortTaken, PortWatch, ReservedPort};
 use self::process::{ServerLaunch, ServerProcess};
+use self::sockets::HeldSockets;
 use crate::llm::checkpoint::CheckpointPaths;
 
 /// How often a server is started again after it has died.
 const RESTARTS_MAX: u32 = 3;
 /// The interval at which the server is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval at which the listeners on the port are checked.
+const PORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between the lines that report a slow start.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// The time limit of a start. Large models take minutes to load and to compile.
@@ -35,7 +42,7 @@ const START_TIMEOUT: Duration = Duration::from_mins(20);
 #[derive(Debug)]
 pub struct ServedModel {
     options: ServeOptions,
-    port: u16,
+    port: ReservedPort,
     /// Prints a message for the user.
     print: fn(Message),
     status: Arc<SharedStatus>,
@@ -68,10 +75,9 @@ impl ServedModel {
     /// # Errors
     /// Fails if no port is free.
     pub fn new(options: ServeOptions, print: fn(Message)) -> io::Result<Self> {
-        let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
         Ok(Self {
             options,
-            port,
+            port: ReservedPort::choose()?,
             print,
             status: Arc::default(),
             supervisor: Mutex::default(),
@@ -80,7 +86,7 @@ impl ServedModel {
 
     /// The base URL, which is known before the server starts.
     pub fn url(&self) -> BaseUrl {
-        let url = format!("http://127.0.0.1:{}/v1", self.port);
+        let url = format!("http://127.0.0.1:{}/v1", self.port.number);
         url.parse().expect("this is a valid URL")
     }
 
@@ -94,11 +100,13 @@ impl ServedModel {
         if thread.is_none() {
             let supervisor = Supervisor {
                 launch: ServerLaunch {
-                    words: self.options.command.words(model, self.port),
+                    words: self.options.command.words(model, self.port.number),
                     directory: self.options.directory.clone(),
-                    port: self.port,
+                    port: self.port.number,
                     log,
                 },
+                port: PortWatch::new(self.port.number),
+                port_checked: Instant::now(),
                 checkpoint: CheckpointPaths::new(&[model], Some(&self.options)),
                 timeout: self.options.timeout.unwrap_or(START_TIMEOUT),
                 print: self.print,
@@ -175,14 +183,36 @@ impl SharedStatus {
 
 struct Supervisor {
     launch: ServerLaunch,
+    port: PortWatch,
+    port_checked: Instant,
     checkpoint: CheckpointPaths,
     timeout: Duration,
     print: fn(Message),
     status: Arc<SharedStatus>,
 }
 
+/// Why a server has stopped serving while it was needed.
+enum ServerEnd {
+    /// It has died or has not started. The text completes a sentence about the server.
+    Died(String),
+    /// Another program listens on its port.
+    PortTaken,
+}
+
+impl From<String> for ServerEnd {
+    fn from(why: String) -> Self {
+        Self::Died(why)
+    }
+}
+
+impl From<PortTaken> for ServerEnd {
+    fn from(_: PortTaken) -> Self {
+        Self::PortTaken
+    }
+}
+
 impl Supervisor {
-    fn run(self) {
+    fn run(mut self) {
         for deaths in 0.. {
             if let Some(path) = self.checkpoint.overwritten() {
                 let name = path.file_name().unwrap_or(path.as_os_str()).to_string_lossy();
@@ -194,8 +224,9 @@ impl Supervisor {
                 return;
             }
 
-            let Err(mut why) = self.serve_once(deaths) else {
-                return;
+            let mut why = match self.serve_once(deaths) {
+                Ok(()) | Err(ServerEnd::PortTaken) => return,
+                Err(ServerEnd::Died(why)) => why,
             };
 
             let has_been_ready = !matches!(*self.status.state.lock(), ServerState::Starting { deaths: 0 });
@@ -216,7 +247,9 @@ impl Supervisor {
     }
 
     /// Runs the server until it is no longer needed. The error says what happened to it instead.
-    fn serve_once(&self, deaths: u32) -> Result<(), String> {
+    fn serve_once(&mut self, deaths: u32) -> Result<(), ServerEnd> {
+        self.check_port(|| HeldSockets::Known(BTreeSet::new()))?;
+
         let log = self.launch.log.display();
         let note = format!("note: starting the model server; its log is `{log}`");
         (self.print)(note.into());
@@ -228,12 +261,12 @@ impl Supervisor {
             process
                 .check()
                 .map_err(|why| format!("{why} before it answered"))?;
+            self.check_port_if_due(&process)?;
 
             let seconds = started.elapsed().as_secs();
             if started.elapsed() > self.timeout {
-                return Err(format!(
-                    "did not answer within {seconds} s, the limit of `--serve-timeout`"
-                ));
+                let why = format!("did not answer within {seconds} s, the limit of `--serve-timeout`");
+                return Err(why.into());
             }
             if reported.elapsed() > PROGRESS_INTERVAL {
                 reported = Instant::now();
@@ -247,16 +280,37 @@ impl Supervisor {
             }
         }
 
-        // If the server has exited, another program has taken its port.
+        self.check_port(|| process.sockets())?;
         process.check()?;
         self.status.set(ServerState::Ready { deaths });
 
         while self.status.pause() {
             if let Err(why) = process.check() {
                 self.status.set(ServerState::Starting { deaths: deaths + 1 });
-                return Err(why);
+                return Err(why.into());
             }
+            self.check_port_if_due(&process)?;
         }
         Ok(())
+    }
+
+    fn check_port_if_due(&mut self, process: &ServerProcess) -> Result<(), PortTaken> {
+        if self.port_checked.elapsed() < PORT_INTERVAL {
+            return Ok(());
+        }
+        self.check_port(|| process.sockets())
+    }
+
+    /// Checks that no other program listens on the port. A failure is published at once, because stopping the server can
+    /// take seconds, in which that program would answer calls.
+    fn check_port(&mut self, held: impl Fn() -> HeldSockets) -> Result<(), PortTaken> {
+        self.port_checked = Instant::now();
+        self.port.check(held).inspect_err(|_| {
+            let why = format!(
+                "has lost its port {} to another program; repeat the command, which then chooses another port",
+                self.launch.port
+            );
+            self.status.set(ServerState::Failed(ServeError(why)));
+        })
     }
 }

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::sockets::{HeldSockets, ServerProcesses};
+
 /// The variable by which the watchdog finds the processes that have left the server's process group.
 const MARK_VARIABLE: &str = "ROUNDHOUSE_SERVER_ID";
 /// The leader of the server's process group. Once its standard input closes, which also happens if this process is
@@ -43,6 +45,8 @@ pub(super) struct ServerLaunch {
 pub(super) struct ServerProcess {
     watchdog: Child,
     server: Option<Child>,
+    /// The value of [`MARK_VARIABLE`].
+    mark: String,
 }
 
 impl ServerProcess {
@@ -67,13 +71,14 @@ impl ServerProcess {
         let mut process = Self {
             watchdog,
             server: None,
+            mark,
         };
 
         let mut command = Command::new(&launch.words[0]);
         command
             .args(&launch.words[1..])
             .current_dir(launch.directory.as_deref().unwrap_or(".".as_ref()))
-            .env(MARK_VARIABLE, mark)
+            .env(MARK_VARIABLE, &process.mark)
             // The engines of vLLM and SGLang rename themselves with `setproctitle`, which would overwrite the mark.
             .env("SPT_NOENV", "1")
             .stdin(Stdio::null())
@@ -95,6 +100,17 @@ impl ServerProcess {
             Some(Err(error)) => Err(format!("cannot be watched: {error}")),
             Some(Ok(None)) | None => Ok(()),
         }
+    }
+
+    /// Returns the sockets that the server has now.
+    pub(super) fn sockets(&self) -> HeldSockets {
+        let first = self.server.as_ref().unwrap_or(&self.watchdog);
+        let processes = ServerProcesses {
+            first: first.id().cast_signed(),
+            group: self.watchdog.id().cast_signed(),
+            mark: (MARK_VARIABLE, &self.mark),
+        };
+        processes.sockets()
     }
 }
 

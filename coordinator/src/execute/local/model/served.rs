@@ -108,6 +108,19 @@ pub(crate) fn endpoints(request: &RunRequest<Machine>, server: &ServedModel) -> 
     endpoints
 }
 
+/// Waits for `work`, unless `server` fails for good first. Its port may then be another program's.
+pub(crate) async fn while_usable<T>(
+    server: Option<&ServedModel>,
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    let Some(server) = server else { return work.await };
+    tokio::select! {
+        biased;
+        error = server.failure() => Err(error.into()),
+        outcome = work => outcome,
+    }
+}
+
 /// Checks that a resumed run does not call the port that its own server once had, where another model may be now.
 pub(crate) fn check_resumed(endpoints: &EndpointOptions, spec: &RunSpec) -> anyhow::Result<()> {
     if was_served(spec) && !has_address(endpoints) {

@@ -46,6 +46,7 @@ use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
 use crate::console::{self, ProgressCounts, RunConsole, messages};
 use crate::execute::local::host::{deferred, observed};
+use crate::execute::local::model::served;
 use crate::execute::local::run::LocalRun;
 use crate::execute::local::sharing::CoreLimiter;
 use crate::execute::local::stored::{file_history, method_edits};
@@ -269,7 +270,9 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         }));
 
         let mut interrupts = ShutdownSignals::listen().context("listen for Ctrl-C")?;
+        let model_server = self.run.server;
         let following = follow(&mut server, &mut self, &mut interrupts, &mut workers);
+        let following = served::while_usable(model_server, following);
         let end = match limiter {
             Some(limiter) => limiter.accompany(following).await,
             None => following.await,
