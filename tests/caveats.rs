@@ -177,7 +177,7 @@ print(sorted((row['method_label'], row['replaced']) for row in roundhouse_bench.
         "[('mine.py:solve, style=terse', False), ('mine.py:solve, style=terse', True), ('mine.py:solve, style=wordy', False)]",
         "{loaded:#?}"
     );
-    assert_has(&loaded.stderr, "`--new` has replaced");
+    assert_has(&loaded.stderr, "new runs have replaced");
 
     let exports = place.shell("for run in baseline_outputs/e/*/; do coordinator export $run --to csv; done");
     assert_eq!(

@@ -27,6 +27,7 @@ mod user_commands;
 mod viewing;
 mod warnings;
 mod watching;
+mod weights;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -5,7 +5,7 @@
 //!
 //! `reuse` chooses among the stored runs, `samples` lists those that have single samples to offer, and `versions` those
 //! whose replies an edited method may get. `copies` compares the files of a fleet's workers, `renewal` decides what
-//! `--new` replaces, and `reasons` explains a step.
+//! `--new` replaces, `weights` what a changed model replaces, and `reasons` explains a step.
 
 mod baselines;
 pub mod copies;
@@ -23,6 +23,7 @@ mod stored;
 mod tests;
 pub mod token_limit;
 mod versions;
+pub mod weights;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,7 +119,7 @@ pub struct Planner {
 struct PlannedRun {
     run: KnownRun,
     server: String,
-    /// Whether its samples come from another server or checkpoint than its description says.
+    /// Whether its samples come from another server than its description says.
     has_foreign_samples: bool,
 }
 
@@ -154,8 +155,7 @@ impl Planner {
             step.action = Action::Shared;
             index
         } else {
-            let is_foreign =
-                |source: &KnownRun| source.differs_in(&step.run, &[Aspect::Server, Aspect::Checkpoint]);
+            let is_foreign = |source: &KnownRun| source.differs_in(&step.run, &[Aspect::Server]);
             self.planned.push(PlannedRun {
                 has_foreign_samples: step.sources().iter().any(is_foreign),
                 run: step.run.clone(),
@@ -188,8 +188,8 @@ impl Planner {
         self.planned.iter().any(|planned| planned.run.name == name)
     }
 
-    /// Returns the stored and the planned runs, without those of an edited method, and those that the command sends to
-    /// another server.
+    /// Returns the stored and the planned runs, without those of an edited method or an overwritten checkpoint, and those
+    /// that the command sends to another server.
     fn candidates<'a>(&'a self, wanted: &WantedRun, stored: &'a [StoredRun]) -> Vec<Candidate<'a>> {
         let mut candidates = Vec::new();
         for stored in stored.iter().filter(|stored| stored.run.edited_files().is_none()) {
@@ -214,6 +214,7 @@ impl Planner {
             }
         }
 
+        candidates.retain(|candidate| !candidate.run.differs_in(&wanted.run, &[Aspect::Checkpoint]));
         if wanted.is_renewed && wanted.purpose != RunPurpose::Baseline {
             // A baseline keeps its old samples.
             let is_measured = |index| !self.baselines.contains_key(&index);

@@ -89,6 +89,8 @@ pub struct EndpointOffer {
     /// For a server of `--serve`, a hash of its command and checkpoint. For another server on the loopback, a hash of its
     /// address and its host's name.
     pub command: Option<u64>,
+    /// For a server of `--serve`, a hash of the model's files, if the worker can read them.
+    pub checkpoint: Option<u64>,
     /// Whether the worker sends a key, so that calls may cost money.
     pub has_key: bool,
 }

@@ -276,7 +276,7 @@ fn killed_new_measurement_never_falls_back_to_old_runs() {
     let table = place
         .coordinator(&["compare", "--table", "baseline_outputs", "--lang", "en"])
         .stdout;
-    assert_eq!(table.matches("--new has replaced it").count(), 2, "{table}");
+    assert_eq!(table.matches("a new run has replaced it").count(), 2, "{table}");
     assert!(!table.contains(" 100.0 ["), "{table}");
 }
 

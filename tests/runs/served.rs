@@ -427,6 +427,43 @@ fn samples_are_reused_after_a_worker_has_started_its_server_again() {
 }
 
 #[test]
+fn checkpoint_that_a_worker_loads_anew_is_measured_again() {
+    let (place, mut fleet) = (lab(), Fleet::start());
+    let lab = place.path().join("lab");
+    let serve = format!(
+        "env -C '{}' {SERVE} {}",
+        lab.display(),
+        lab.join("m.gguf").display()
+    );
+    fleet.join(&["--role=eval"], &[]);
+    let submit = [
+        "submit",
+        "--model=good",
+        "--method=direct",
+        "--problems=first.jsonl",
+        "--wait",
+    ];
+
+    for (weights, call_count) in [("old", 1), ("new", 2)] {
+        write(&place, "m.gguf", weights);
+        let worker = fleet.join(
+            &["--role=gen", "--no-stream", "--model=good", "--serve", &serve],
+            &[],
+        );
+        wait_until("the worker has joined", || {
+            fleet.worker_output(worker).contains("joined")
+        });
+
+        for _ in 0..2 {
+            let ran = fleet.client_in(&lab, &submit);
+            assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+            assert_eq!(events(&place, "call").len(), call_count, "{}", ran.stderr);
+        }
+        fleet.kill_worker(worker);
+    }
+}
+
+#[test]
 fn worker_serves_its_model_until_it_dies_too_often() {
     let (place, mut fleet) = (lab(), Fleet::start());
     let lab = place.path().join("lab");

@@ -264,6 +264,7 @@ impl Lab {
             unusable: None,
             server: None,
             command: None,
+            checkpoint: None,
             has_key: false,
         }];
         self.handle(Event::Joined { link, hello });

@@ -282,6 +282,7 @@ impl Lab {
             unusable: None,
             server: None,
             command: None,
+            checkpoint: None,
             has_key: false,
         }];
         self.handle(Event::Joined { link: LINK, hello });

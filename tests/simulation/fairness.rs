@@ -74,6 +74,7 @@ impl Lab {
             unusable: None,
             server: None,
             command: None,
+            checkpoint: None,
             has_key: false,
         }];
         lab.handle(Event::Joined { link: LINK, hello });

@@ -222,6 +222,7 @@ impl Worker {
                 .then(|| KeyRefusal::new(KeyRefusalCause::Key, "401: the key is refused")),
             server: None,
             command: None,
+            checkpoint: None,
             has_key: false,
         };
         let allocation = &ALLOCATIONS[ALLOCATION_OF[self.n % ALLOCATION_OF.len()]];

@@ -188,6 +188,7 @@ async fn session_calls_endpoint_with_key_from_file() {
         unusable: None,
         server: hello.endpoints[0].server,
         command: hello.endpoints[0].lasting_id(),
+        checkpoint: None,
         has_key: true,
     };
     assert_eq!(hello.endpoints, [offer]);
@@ -311,6 +312,7 @@ async fn endpoint_is_disabled_before_job_is_returned() {
         unusable: Some(refusal),
         server: hello.endpoints[0].server,
         command: hello.endpoints[0].lasting_id(),
+        checkpoint: None,
         has_key: true,
     };
     assert_eq!(hello.endpoints, [offer]);

@@ -116,7 +116,7 @@ pub enum StopReason {
     Revoked,
     #[error("another version of its method was submitted")]
     OtherVersion,
-    #[error("`--new` has replaced one of its runs")]
+    #[error("a new run has replaced one of its runs")]
     Renewed,
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::{JobId, JobKind, LeaseId, WorkerId, is_default};
 
 use crate::clock::EventTime;
@@ -169,14 +170,15 @@ impl Job {
     }
 
     /// Returns the worker and attempt number to store with the session's next answer, or None if the job is not leased.
-    pub(crate) fn caller(&self, now: EventTime, server: Option<u64>) -> Option<AnswerOrigin> {
+    pub(crate) fn caller(&self, now: EventTime, server: Option<&EndpointOffer>) -> Option<AnswerOrigin> {
         self.holder().map(|(_, worker)| AnswerOrigin {
             worker,
             attempt: self.attempts,
             answered_unix_s: Some(now.wall.unix_us.div_euclid(1_000_000)),
             is_copied: false,
             paid_by: None,
-            server,
+            server: server.and_then(EndpointOffer::lasting_id),
+            checkpoint: server.and_then(|server| server.checkpoint),
         })
     }
 

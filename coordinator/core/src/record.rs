@@ -366,6 +366,9 @@ pub struct AnswerOrigin {
     /// The hash of the server's address or command, if the worker has announced one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<u64>,
+    /// The hash of the model's files, if the worker has started the server and could read them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoint: Option<u64>,
 }
 
 impl AnswerOrigin {

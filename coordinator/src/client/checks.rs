@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
 use roundhouse_core::run::CallLimits;
-use roundhouse_core::runs::sources::Answerers;
+use roundhouse_core::runs::sources::{Answerers, ServerChange};
 use roundhouse_proto::RunId;
 use roundhouse_proto::check::{
     AnsweringModel, CHECKED_FILES_MAX, CHECKED_MODELS_MAX, CheckProgress, CheckQuestion,
@@ -40,6 +40,8 @@ pub struct RunInspection {
     pub is_partial: bool,
     /// The models that have answered.
     pub answerers: Answerers,
+    /// How the servers of the connected workers differ from those that have answered.
+    pub server_change: Option<ServerChange>,
     /// When a command last submitted the run, or chose it again.
     pub submitted_unix_us: i64,
 }
@@ -72,7 +74,14 @@ impl CoordinatorConnection {
             files.entry(name).or_default().insert(content);
         }
 
+        let server_change = if reply.has_other_checkpoint {
+            Some(ServerChange::Checkpoint)
+        } else {
+            reply.has_other_server.then_some(ServerChange::Address)
+        };
+
         Ok(RunInspection {
+            server_change,
             files,
             own_files: reply.own_files.into_iter().collect(),
             earlier_files: reply.earlier_files.into_iter().collect(),

@@ -382,9 +382,6 @@ impl DrivenStage {
         if self.wanted.lacks_budget && self.outline.is_paid {
             return Some(Command::Skip(Obstacle::NoBudget(self.wanted.clone())));
         }
-        if !self.outline.fits_first_stage {
-            return Some(Command::Skip(Obstacle::OtherSettings { baseline }));
-        }
 
         match self.model.clone() {
             None => Some(Command::CheckModel { baseline }),

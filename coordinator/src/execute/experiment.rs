@@ -10,7 +10,7 @@ use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::run_data::RunData;
 
 use self::announcing::Turns;
-use self::back_end::{BackEnd, PlanOn, PlannedStage};
+use self::back_end::{BackEnd, PlanOn};
 use super::driver::facts::{RunStatus, StageOutline, StoredFacts};
 use super::driver::next_stage::WantedStage;
 use super::driver::{Command, Decision, Driver, Obstacle, RunEnd};
@@ -160,10 +160,10 @@ impl<B: BackEnd> Experiment<'_, B> {
 
     fn plan_stage(&mut self, wanted: &WantedStage) -> anyhow::Result<StageOutline> {
         let baseline = &self.plan.runs[wanted.baseline];
-        let PlannedStage { run, first } = self.back_end.plan_stage(baseline, wanted)?;
+        let run = self.back_end.plan_stage(baseline, wanted)?;
 
         let sources = self.plan.sources_among(self.planned_count, &run.step);
-        let outline = StageOutline::new(&run.step, &first, sources);
+        let outline = StageOutline::new(&run.step, sources);
         self.plan.runs.push(run);
         Ok(outline)
     }

@@ -4,7 +4,7 @@ use roundhouse_core::run::fingerprint::RunRelation;
 use roundhouse_core::runs::sources::Answerers;
 use roundhouse_results::model::measurement::Aspect;
 
-use super::{KnownRun, Step, StoredRun, StoredRuns};
+use super::{KnownRun, StoredRun, StoredRuns};
 
 /// Whether a later stage would get the model that has answered the first one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,14 +30,6 @@ impl ModelCheck {
     }
 }
 
-impl Step {
-    /// Whether the samples of this later stage may stand beside those of the stored `first` stage. Its settings are
-    /// derived from that stage, so only the weights can differ.
-    pub fn may_extend(&self, first: &KnownRun) -> bool {
-        self.unpaid_count() == 0 || !first.differs_in(&self.run, &[Aspect::Checkpoint])
-    }
-}
-
 impl StoredRuns {
     /// Keeps the later stage `wanted` from taking the samples of another model than that of the `first` stage.
     pub fn keep_model_of(&mut self, first: &StoredRun, wanted: &KnownRun) {
@@ -58,13 +50,12 @@ impl StoredRun {
         let has_other_server = [first, wanted]
             .iter()
             .all(|stage| self.run.differs_in(stage, &[Aspect::Server]));
-        let has_other_checkpoint = self.run.differs_in(first, &[Aspect::Checkpoint]);
         let has_other_answerer = self
             .progress
             .as_ref()
             .is_some_and(|progress| answerers.change_since(&progress.answerers).is_some());
 
-        !(has_other_server || has_other_checkpoint || has_other_answerer)
+        !(has_other_server || has_other_answerer)
     }
 
     /// Says why this run's model is not the one that `wanted` will get. That shows in the `current` answerers, if they are
@@ -75,11 +66,9 @@ impl StoredRun {
         aspects: &[Aspect],
         current: Option<&Answerers>,
     ) -> Option<String> {
-        // A few answers of a gateway's fallback do not make today's model a new one, so both directions must differ.
         if let Some(current) = current
             && let Some(progress) = &self.progress
-            && progress.answerers.change_since(current).is_some()
-            && let Some(change) = current.change_since(&progress.answerers)
+            && let Some(change) = current.replacement_of(&progress.answerers)
         {
             return Some(change);
         }

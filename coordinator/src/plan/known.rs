@@ -45,6 +45,8 @@ pub struct KnownRun {
     pub sources: Vec<RunSource>,
     /// When it was started.
     pub started: WallTimestamp,
+    /// Whether it has recorded the content of its model's files.
+    pub has_checkpoint: bool,
     /// Whether its method runs tests between rounds.
     pub runs_tests: bool,
     pub(super) is_plain_sampling: bool,
@@ -134,6 +136,8 @@ pub struct WantedRun {
     pub is_paid: bool,
     /// Whether `--new` asks for new answers.
     pub is_renewed: bool,
+    /// Whether it replaces stored runs because other weights have answered them.
+    pub has_new_weights: bool,
     pub(super) purpose: RunPurpose,
     /// The runs that earlier releases made of the same request.
     pub(super) earlier: Vec<EarlierRun>,
@@ -175,6 +179,7 @@ impl KnownRun {
             packages: PackageQuestions::from_spec(spec),
             sources: spec.sources().cloned().collect(),
             started: spec.started,
+            has_checkpoint: spec.observed.checkpoint.is_some(),
             runs_tests: spec.session.runs_tests(),
             is_plain_sampling: spec.session.external.is_none()
                 && spec.session.method == GenerationMethod::Direct,
@@ -304,6 +309,7 @@ impl WantedRun {
             server: String::new(),
             may_repeat: true,
             is_renewed: false,
+            has_new_weights: false,
             is_paid: spec.model_at != ModelAt::Offline,
             purpose,
             earlier,

@@ -26,18 +26,18 @@ const MEASURED: [Aspect; 5] = [
 ];
 
 /// Says how the step's run differs from the stored runs that it uses, or from the most similar one. `replaced` names the
-/// run that would have its answers, if an earlier `--new` had not set that aside.
+/// run that would have its answers, if that had not been set aside.
 pub fn explain(wanted: &WantedRun, step: &Step, replaced: Option<&str>, messages: &mut MessageList) {
     if matches!(step.action, Action::Ask) {
-        // The user has asked for new answers, so they need no reason.
-        if wanted.is_renewed {
+        // The user has asked for new answers, or has just been told the reason.
+        if wanted.is_renewed || wanted.has_new_weights {
             return;
         }
         if wanted.is_paid
             && let Some(name) = replaced
         {
             messages.notice(format!(
-                "the model is asked again, because `--new` has replaced `{name}`"
+                "the model is asked again, because `--new` or new weights have replaced `{name}`"
             ));
             messages.set_kind(MessageKind::Topic("replaced run".to_owned()));
             return;
@@ -201,8 +201,6 @@ fn explain_repeat(step: &Step, differences: &[Difference], messages: &mut Messag
             );
         }
     }
-
-    warn_of_checkpoint(run, differences, messages);
 }
 
 fn explain_reuse(step: &Step, source: &str, differences: &[Difference], messages: &mut MessageList) {
@@ -233,8 +231,6 @@ fn explain_reuse(step: &Step, source: &str, differences: &[Difference], messages
         messages.warning("in the reused samples, the tests between rounds ran under the earlier time limits");
         messages.hint("to ask the model again, add `--new`");
     }
-
-    warn_of_checkpoint(source, differences, messages);
 }
 
 /// Says how many samples a new run reuses, from when, and how many it asks for.
@@ -260,15 +256,6 @@ fn reused_samples(step: &Step) -> String {
         to_the_second(step.reused.since),
         total - reused
     )
-}
-
-fn warn_of_checkpoint(run: &str, differences: &[Difference], messages: &mut MessageList) {
-    if described(differences, &[Aspect::Checkpoint]).is_some() {
-        messages.warning(format!(
-            "the checkpoint was overwritten after `{run}` got its answers, so the score is that of the earlier weights"
-        ));
-        messages.hint("to measure the current weights, add `--new`");
-    }
 }
 
 /// Describes the differences in these aspects, if there are any.

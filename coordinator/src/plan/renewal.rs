@@ -50,9 +50,9 @@ impl Planner {
         messages: &mut MessageList,
     ) {
         let (aspects, answerers): (&[Aspect], _) = match current {
-            CurrentModel::Served => (&[Aspect::Checkpoint, Aspect::Server], None),
-            CurrentModel::Identified(answerers) => (&[Aspect::Checkpoint], Some(answerers)),
-            CurrentModel::Unknown => (&[Aspect::Checkpoint], None),
+            CurrentModel::Served => (&[Aspect::Server], None),
+            CurrentModel::Identified(answerers) => (&[], Some(answerers)),
+            CurrentModel::Unknown => (&[], None),
         };
 
         for baseline in self.kept_baselines(wanted, &stored.runs) {

@@ -87,10 +87,7 @@ pub(super) fn choose(
 /// Finds the run that asks and judges the same as `wanted`, and that is the most similar in everything else.
 fn find_same<'a>(wanted: &KnownRun, candidates: &[Candidate<'a>]) -> Option<Candidate<'a>> {
     let is_same = |candidate: &Candidate<'a>| {
-        let run = candidate.run;
-        // The samples of an overwritten checkpoint never get new ones beside them.
-        let is_usable = || candidate.has_all_answers() || !run.differs_in(wanted, &[Aspect::Checkpoint]);
-        run.fingerprints.relation_to(&wanted.fingerprints) == RunRelation::Same && is_usable()
+        candidate.run.fingerprints.relation_to(&wanted.fingerprints) == RunRelation::Same
     };
 
     let distance = |candidate: &Candidate<'a>| {
@@ -100,7 +97,6 @@ fn find_same<'a>(wanted: &KnownRun, candidates: &[Candidate<'a>]) -> Option<Cand
         let replaced_unix_us = (!run.sources.is_empty()).then_some(run.started.unix_us);
 
         (
-            differs_in(Aspect::Checkpoint),
             has_outdated_verdicts(*candidate, wanted),
             !candidate.is_planned,
             differs_in(Aspect::Libraries),

@@ -110,20 +110,12 @@ impl<'a> Offer<'a> {
 
     /// Whether its samples may stand beside those of other runs, and beside new ones.
     pub(super) fn may_be_combined(&self, wanted: &KnownRun) -> bool {
-        self.candidate.run.has_unchanged_method()
-            && !self
-                .candidate
-                .run
-                .differs_in(wanted, &[Aspect::Server, Aspect::Checkpoint])
+        self.candidate.run.has_unchanged_method() && !self.candidate.run.differs_in(wanted, &[Aspect::Server])
     }
 
     /// Whether it may be a run's only source even if the server has moved, just as a stored run is then continued.
     fn may_stand_alone(&self, wanted: &WantedRun) -> bool {
-        if self.is_complete() {
-            return self.has_same_questions || wanted.purpose == RunPurpose::Baseline;
-        }
-
-        self.has_same_questions && !self.candidate.run.differs_in(&wanted.run, &[Aspect::Checkpoint])
+        self.has_same_questions || (self.is_complete() && wanted.purpose == RunPurpose::Baseline)
     }
 }
 

@@ -543,7 +543,7 @@ fn samples_are_counted_over_all_sources() {
 }
 
 #[test]
-fn overwritten_checkpoint_gets_no_new_samples_beside_its_own() {
+fn overwritten_checkpoint_is_measured_again() {
     let with = |weights: &[u8]| paid_run(|spec| spec.observed.checkpoint = Some(Digest::compute(weights)));
     let old = with(b"old");
     let action = |answers| {
@@ -556,14 +556,14 @@ fn overwritten_checkpoint_gets_no_new_samples_beside_its_own() {
     };
 
     assert!(matches!(action(1), Action::Ask));
-    assert!(matches!(action(old.problems.len() as u64), Action::Continue));
+    assert!(matches!(action(old.problems.len() as u64), Action::Ask));
 }
 
 #[test]
-fn planned_copy_does_not_pass_on_an_overwritten_checkpoint() {
-    let with = |weights: &[u8], samples, evaluate_rounds| {
+fn planned_copy_does_not_pass_on_samples_of_another_server() {
+    let with = |address: &[u8], samples, evaluate_rounds| {
         paid_run(|spec| {
-            spec.observed.checkpoint = Some(Digest::compute(weights));
+            spec.observed.server = Some(Digest::compute(address));
             spec.problems.truncate(samples);
             spec.evaluate_rounds = evaluate_rounds;
         })

@@ -194,7 +194,7 @@ def load_runs(*directories: str | os.PathLike[str], retry: bool = False) -> Any:
         warnings.warn(f"some runs share samples, so they are not independent: {advice}", RuntimeWarning, stacklevel=2)
     if old_runs := sorted({row["run"] for row in rows if row["replaced"]}):
         names = "`, `".join(old_runs)
-        message = f"`--new` has replaced `{names}`; tables leave out such runs, and so does `frame[~frame.replaced]`"
+        message = f"new runs have replaced `{names}`; tables leave out such runs, and so does `frame[~frame.replaced]`"
         warnings.warn(message, RuntimeWarning, stacklevel=2)
     return _frame_of(rows)
 

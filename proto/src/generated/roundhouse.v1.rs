@@ -2110,6 +2110,9 @@ pub struct EndpointOffer {
     /// Whether the worker sends a key, so that calls may cost money. Clients never see it.
     #[prost(bool, tag = "5")]
     pub has_key: bool,
+    /// For a server of `--serve`, a hash of the model's files, if the worker can read them. Clients never see it.
+    #[prost(fixed64, optional, tag = "7")]
+    pub checkpoint: ::core::option::Option<u64>,
 }
 /// The number of slots for one role.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3788,6 +3791,12 @@ pub struct InspectRunReply {
     /// Those of them whose content was there before the run.
     #[prost(string, repeated, tag = "6")]
     pub earlier_files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the connected workers offer the run's endpoint, but lack a server that has answered it.
+    #[prost(bool, tag = "7")]
+    pub has_other_server: bool,
+    /// Whether they also have other checkpoints than one that has answered it.
+    #[prost(bool, tag = "8")]
+    pub has_other_checkpoint: bool,
 }
 /// Notes that a repeated command has chosen an existing run, as it does after an edit is undone.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

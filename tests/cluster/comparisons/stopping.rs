@@ -89,7 +89,7 @@ fn stages_have_the_submitters_rights_until_those_are_revoked() {
 fn edit_or_new_draw_stops_the_earlier_comparison() {
     for (wording, flags, reason) in [
         ("Mine! ", "", "another version"),
-        ("Mine: ", "--new", "`--new` has replaced"),
+        ("Mine: ", "--new", "a new run has replaced"),
     ] {
         let study = Study::on(Fleet::start());
         study.submit_until(BEFORE_STAGES);

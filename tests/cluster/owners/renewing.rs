@@ -83,7 +83,7 @@ fn new_measures_an_unseen_edit_and_keeps_the_baseline() {
         .place
         .coordinator(&["compare", "--table", "baseline_outputs/e", "--lang", "en"]);
     assert_code(&table, 0);
-    assert_has(&table.stdout, "--new has replaced it");
+    assert_has(&table.stdout, "a new run has replaced it");
 
     // This draws the method's sample again, although it replaces no run. A larger subset then keeps its sample.
     let slower = format!("{command} --new --time-limit 9s");
@@ -125,7 +125,7 @@ fn new_cancels_only_the_open_runs_of_its_owner() {
                 fleet
                     .place
                     .coordinator(&["compare", "--table", "baseline_outputs/e", "--lang", "en"]);
-            (table.stdout + &table.stderr).contains("--new has replaced it")
+            (table.stdout + &table.stderr).contains("a new run has replaced it")
         },
     );
 

@@ -191,6 +191,7 @@ impl Lab {
             unusable: None,
             server: Some(server),
             command: None,
+            checkpoint: None,
             has_key: false,
         };
         let mut hello = Box::new(hello(link.0 as usize));

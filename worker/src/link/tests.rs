@@ -172,6 +172,7 @@ fn offer(unusable: Option<&str>) -> EndpointOffer {
         unusable: unusable.map(|reason| KeyRefusal::new(KeyRefusalCause::Key, reason)),
         server: None,
         command: None,
+        checkpoint: None,
         has_key: false,
     }
 }

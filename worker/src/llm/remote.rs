@@ -168,6 +168,7 @@ impl RemoteModel {
             unusable: None,
             server: Some(id_within(scope)),
             command: url.is_loopback().then(|| id_within(host)),
+            checkpoint: None,
             has_key: self.has_key(),
         }
     }

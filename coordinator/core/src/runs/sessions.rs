@@ -3,7 +3,7 @@
 //! An event is accepted only if it carries the session's current lease and the next sequence number. It is stored
 //! before it is acknowledged. [`crate::runs::settle`] handles the end of a session.
 
-use roundhouse_proto::link::{CoordMsg, EndpointOffer};
+use roundhouse_proto::link::CoordMsg;
 use roundhouse_proto::{JobId, JobKind, LeaseId, Notice, Remark, SessionEvent};
 
 use crate::clock::EventTime;
@@ -88,9 +88,7 @@ impl Coordinator {
                 {
                     run.outages.answered(replica);
                 }
-                let server = run
-                    .replica_in(&self.fleet, &id)
-                    .and_then(EndpointOffer::lasting_id);
+                let server = run.replica_in(&self.fleet, &id);
                 let caller = run.job(&id).and_then(|job| job.caller(now, server));
                 caller.map(|caller| AnswerOrigin {
                     is_copied: paid_by.is_some(),

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 use roundhouse_proto::{CancelCause, RunId};
 
-pub use self::answerers::Answerers;
+pub use self::answerers::{Answerers, ServerChange};
 pub use self::local::{LocalCopy, LocalSource, SessionProgress};
 pub(crate) use self::selection::SourceSession;
 use self::selection::{Matches, Selection};

@@ -131,6 +131,7 @@ impl ConnectedWorker {
         for offer in &mut endpoints {
             offer.server = None;
             offer.command = None;
+            offer.checkpoint = None;
         }
 
         WorkerView {

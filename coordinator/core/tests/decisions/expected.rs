@@ -456,6 +456,7 @@ pub(crate) fn stored_event(problem: u32, seq: u64, event: SessionEvent) -> Store
             is_copied: false,
             paid_by: None,
             server: None,
+            checkpoint: None,
         }),
         event,
     })

@@ -334,6 +334,7 @@ pub(crate) fn hello_offering(n: u8, slots: u32, endpoints: &[(&str, Option<&str>
         unusable: unusable.map(|reason| KeyRefusal::new(KeyRefusalCause::Key, reason)),
         server: None,
         command: None,
+        checkpoint: None,
         has_key: false,
     };
     let mut hello = hello(n, slots, 0);

@@ -150,6 +150,7 @@ fn worker_view_shows_load_and_disconnection() {
         unusable: None,
         server: None,
         command: None,
+        checkpoint: None,
         has_key: false,
     }];
     hello.labels = [("rack".to_owned(), "b3".to_owned())].into();
@@ -170,6 +171,7 @@ fn worker_view_shows_load_and_disconnection() {
             unusable: Some(KeyRefusal::new(KeyRefusalCause::Key, "401")),
             server: None,
             command: None,
+            checkpoint: None,
             has_key: false,
         }],
         silent_ms: 300,

@@ -332,6 +332,7 @@ mod tests {
             is_copied: false,
             paid_by: None,
             server: None,
+            checkpoint: None,
         })];
         run
     }

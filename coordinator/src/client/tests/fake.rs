@@ -123,6 +123,7 @@ pub(crate) fn fleet_of_three() -> Vec<SeenWorker> {
             ),
             server: None,
             command: None,
+            checkpoint: None,
             has_key: false,
         },
         v1::EndpointOffer {
@@ -130,6 +131,7 @@ pub(crate) fn fleet_of_three() -> Vec<SeenWorker> {
             benched: None,
             server: None,
             command: None,
+            checkpoint: None,
             has_key: false,
         },
     ];

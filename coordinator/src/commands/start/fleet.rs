@@ -103,6 +103,7 @@ mod tests {
                 unusable: None,
                 server: None,
                 command: None,
+                checkpoint: None,
                 has_key: false,
             }],
             silent_ms: 0,

@@ -3,7 +3,7 @@
 pub(crate) use roundhouse_core::comparison::{GrowthTerms, RunOutline};
 use roundhouse_results::model::run_data::RunData;
 
-use crate::plan::{Action, KnownRun, Step};
+use crate::plan::{Action, Step};
 
 /// Reads what the runs have stored.
 pub(crate) trait StoredFacts {
@@ -59,19 +59,16 @@ pub(crate) struct StageOutline {
     pub(crate) sources: Vec<usize>,
     /// Whether it has to ask the model for a sample.
     pub(crate) is_paid: bool,
-    /// Whether its samples may stand beside those of the first stage.
-    pub(crate) fits_first_stage: bool,
     /// Whether an earlier command has completed it.
     pub(crate) is_complete: bool,
 }
 
 impl StageOutline {
-    /// Describes the `step` of a stage that extends `first`.
-    pub(crate) fn new(step: &Step, first: &KnownRun, sources: Vec<usize>) -> Self {
+    /// Describes the `step` of a stage.
+    pub(crate) fn new(step: &Step, sources: Vec<usize>) -> Self {
         Self {
             sources,
             is_paid: step.unpaid_count() > 0,
-            fits_first_stage: step.may_extend(first),
             is_complete: matches!(step.action, Action::Finished),
         }
     }

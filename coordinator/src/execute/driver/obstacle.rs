@@ -16,8 +16,6 @@ pub(crate) enum Obstacle {
     UnfinishedSource(usize),
     /// The stage needs a budget.
     NoBudget(WantedStage),
-    /// The stage would have another checkpoint than the first one.
-    OtherSettings { baseline: usize },
     /// The stage would get another model.
     OtherModel { baseline: usize, change: String },
     /// The server has not said which model the stage would get.
@@ -53,11 +51,6 @@ impl Obstacle {
                     name(source)
                 ),
                 OmissionRemedy::OtherRun,
-            ),
-            Self::OtherSettings { baseline } => end_of(
-                baseline,
-                "its checkpoint has changed",
-                "to draw both sides again, add `--name NAME`",
             ),
             Self::OtherModel { baseline, change } => end_of(
                 baseline,

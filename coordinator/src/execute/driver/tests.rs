@@ -29,7 +29,6 @@ struct World {
     unreadable: Vec<usize>,
     /// The runs that have room beside others.
     fitting: Vec<usize>,
-    has_other_settings: bool,
     other_model: Option<ModelCheck>,
 }
 
@@ -131,7 +130,6 @@ impl World {
                 let outline = StageOutline {
                     sources: Vec::new(),
                     is_paid: !is_complete,
-                    fits_first_stage: !self.has_other_settings,
                     is_complete,
                 };
                 driver.add_stage(wanted, outline);
@@ -144,7 +142,6 @@ impl World {
             Command::Skip(Obstacle::BrokenMethods) => "no method for",
             Command::Skip(Obstacle::UnfinishedSource(_)) => "no source for",
             Command::Skip(Obstacle::NoBudget(_)) => "no budget for",
-            Command::Skip(Obstacle::OtherSettings { .. }) => "other settings for",
             Command::Skip(Obstacle::OtherModel { .. }) => "other model for",
             Command::Skip(Obstacle::UnknownModel { .. }) => "unknown model for",
         }
@@ -317,8 +314,6 @@ fn stage_needs_the_model_and_the_settings_of_the_first() {
     assert_eq!(stages_of(&mut world), "plan 1, check 2, other model for 2");
     world.other_model = Some(ModelCheck::Unanswered(String::new()));
     assert_eq!(stages_of(&mut world), "plan 1, check 2, unknown model for 2");
-    world.has_other_settings = true;
-    assert_eq!(stages_of(&mut world), "plan 1, other settings for 2");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
 use crate::execute::planned::{CommandPlan, PlannedRun};
-use crate::plan::{KnownRun, ModelCheck};
+use crate::plan::ModelCheck;
 
 /// A planned run of the back end `B`.
 pub(in crate::execute) type RunOn<B> = PlannedRun<<B as BackEnd>::Place, <B as BackEnd>::Setup>;
@@ -58,8 +58,7 @@ pub(in crate::execute) trait BackEnd: Sized {
     fn affects_all_runs(&self, error: &anyhow::Error) -> bool;
 
     /// Plans a later stage of the baseline `first`. It prints nothing, since the messages would repeat those of `first`.
-    fn plan_stage(&mut self, first: &RunOn<Self>, wanted: &WantedStage)
-    -> anyhow::Result<PlannedStage<Self>>;
+    fn plan_stage(&mut self, first: &RunOn<Self>, wanted: &WantedStage) -> anyhow::Result<RunOn<Self>>;
 
     /// Finds out whether `stage` would get the model that has answered `first`.
     fn check_model(&mut self, first: &RunOn<Self>, stage: &RunOn<Self>) -> anyhow::Result<ModelCheck>;
@@ -76,11 +75,4 @@ pub(in crate::execute) trait BackEnd: Sized {
 
     /// Asks the active runs to stop, unless they outlive the command. Returns whether they have to be followed.
     fn stop_runs(&mut self) -> bool;
-}
-
-/// A later stage of a baseline.
-pub(in crate::execute) struct PlannedStage<B: BackEnd> {
-    pub(in crate::execute) run: RunOn<B>,
-    /// The first stage, as it is stored.
-    pub(in crate::execute) first: KnownRun,
 }

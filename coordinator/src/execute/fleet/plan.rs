@@ -12,6 +12,7 @@ pub(crate) mod overtaken;
 pub mod planner;
 pub(super) mod stages;
 mod versions;
+mod weights;
 
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::{Digest, Role, RunId};
@@ -52,6 +53,8 @@ pub(crate) struct FleetSetup {
     pub(super) built: BuiltRun,
     /// The stored runs whose version of the method the workers no longer have.
     pub(super) outdated: Vec<RunId>,
+    /// Whether the run replaces stored ones because other weights have answered them.
+    pub(super) has_new_weights: bool,
     /// Stands for the source that the workers have now, if any of them has reported its files.
     pub(super) checked_source: Option<Digest>,
     /// The coordinator's answer, once the run is submitted.
@@ -63,6 +66,7 @@ impl FleetSetup {
         Self {
             built,
             outdated: Vec::new(),
+            has_new_weights: false,
             checked_source: None,
             submitted: None,
         }
@@ -173,6 +177,8 @@ impl<'a> RunPreparer<'a> {
 
         let version = wait_for(self.find_version(&mut wanted, &run.options.method))?;
         wait_for(self.renew_other_models(&wanted, &built.spec, messages))?;
+        wait_for(self.replace_other_weights(&mut wanted, &built.spec, messages))?;
+        let has_new_weights = wanted.has_new_weights;
 
         self.planner.identify(&mut wanted);
         // A personal credential gives the run another id, which is the one that messages must name.
@@ -186,6 +192,7 @@ impl<'a> RunPreparer<'a> {
         wait_for(self.advise(&run, &step, messages));
 
         let mut setup = FleetSetup::new(built);
+        setup.has_new_weights = has_new_weights;
         let mut reply_sources = Vec::new();
         match version {
             Some(version) => reply_sources = self.apply_version(&version, &step, &mut setup, messages)?,

@@ -50,11 +50,13 @@ impl<'a> Submitter<'a> {
             budget_owner = first_existing_run(client, ids.chain(replaced)).await?;
         }
 
+        let is_renewed = request.is_experiment && request.reuse == Reuse::Nothing;
+        let has_new_weights = planned.iter().any(|run| run.setup.has_new_weights);
         Ok(Self {
             client,
             request,
             budget_owner,
-            must_cancel_replaced: request.is_experiment && request.reuse == Reuse::Nothing,
+            must_cancel_replaced: is_renewed || has_new_weights,
             submitted: Some(Vec::new()),
         })
     }
@@ -110,7 +112,7 @@ impl<'a> Submitter<'a> {
 
         // The runs count as replaced only now that a new one names them.
         if std::mem::take(&mut self.must_cancel_replaced) {
-            cancel_replaced(self.client, &self.request.subdirectory, spec).await?;
+            cancel_replaced(self.client, self.request, spec).await?;
         }
 
         // The coordinator may have given the run an id of its owner's.
@@ -172,16 +174,18 @@ pub(super) async fn open_replaced_runs(
 /// Cancels those runs, since they would pay for answers that the experiment ignores.
 async fn cancel_replaced(
     client: &CoordinatorConnection,
-    subdirectory: &str,
+    request: &FleetRequest,
     spec: &RunSpec,
 ) -> anyhow::Result<()> {
-    for run in open_replaced_runs(client, subdirectory, spec).await? {
+    let reason = match request.reuse {
+        Reuse::Nothing => "replaced by --new",
+        Reuse::StoredRuns => "replaced by a run of other weights",
+    };
+
+    for run in open_replaced_runs(client, &request.subdirectory, spec).await? {
         let name = brief(run);
-        match client
-            .cancel(run, "replaced by --new", CancelCause::Replaced)
-            .await
-        {
-            Ok(_) => notice!("run {name} is cancelled, because `--new` has replaced it"),
+        match client.cancel(run, reason, CancelCause::Replaced).await {
+            Ok(_) => notice!("run {name} is cancelled, because a new run has replaced it"),
             Err(error) => warning!(
                 "run {name} is replaced, but may still call the model, since it cannot be cancelled: {error}"
             ),

@@ -162,8 +162,9 @@ message!(EndpointOffer {
     benched: if_present,
     server,
     command,
+    checkpoint,
     has_key,
-} as EndpointOffer => { EndpointOffer { name, unusable: benched, server, command, has_key } });
+} as EndpointOffer => { EndpointOffer { name, unusable: benched, server, command, checkpoint, has_key } });
 
 message!(CallProgress {
     call,

@@ -509,6 +509,7 @@ pub(super) fn hello() -> Hello {
                 unusable: None,
                 server: Some(7),
                 command: Some(8),
+                checkpoint: Some(9),
                 has_key: false,
             },
             EndpointOffer {
@@ -519,6 +520,7 @@ pub(super) fn hello() -> Hello {
                 }),
                 server: Some(7),
                 command: Some(8),
+                checkpoint: Some(9),
                 has_key: false,
             },
         ],

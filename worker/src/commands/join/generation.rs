@@ -126,6 +126,7 @@ pub(super) fn endpoint_offers(args: &JoinArgs, models: &ModelClients) -> Vec<End
             .unwrap_or_default();
         let digest = Digest::compute(format!("{} {checkpoint}", options.identity()).as_bytes());
         offer.command = Some(digest.truncated());
+        offer.checkpoint = models.checkpoint.map(|stamp| stamp.digest.truncated());
     }
     offers
 }

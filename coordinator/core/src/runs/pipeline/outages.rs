@@ -162,6 +162,7 @@ mod tests {
                 unusable: None,
                 server,
                 command: None,
+                checkpoint: None,
                 has_key: false,
             })
         });

@@ -24,7 +24,46 @@ pub struct Answerers {
     pub(super) servers: BTreeSet<u64>,
 }
 
+/// How today's servers differ from those that have answered a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerChange {
+    /// They have another address or command, which may have the same weights.
+    Address,
+    /// The model's files have other contents.
+    Checkpoint,
+}
+
 impl Coordinator {
+    /// Compares the servers that have answered a loaded run with those that the connected workers have for its endpoint.
+    /// Returns `None` if they are the same, or if no worker has that endpoint.
+    pub fn server_change(&self, run: RunId) -> Option<ServerChange> {
+        let run = self.runs.get(&run)?;
+        let endpoint = run.record.endpoint.as_deref()?;
+
+        let mut servers = BTreeSet::new();
+        let mut checkpoints = BTreeSet::new();
+        for (_, offer) in self.fleet.servers(endpoint) {
+            servers.extend(offer.known_ids());
+            checkpoints.extend(offer.checkpoint);
+        }
+
+        let is_gone = |earlier: Option<u64>, current: &BTreeSet<u64>| {
+            !current.is_empty() && earlier.is_some_and(|id| !current.contains(&id))
+        };
+        let callers = || {
+            run.problems()
+                .iter()
+                .flat_map(|problem| &problem.callers)
+                .flatten()
+        };
+        if callers().any(|caller| is_gone(caller.checkpoint, &checkpoints)) {
+            return Some(ServerChange::Checkpoint);
+        }
+        callers()
+            .any(|caller| is_gone(caller.server, &servers))
+            .then_some(ServerChange::Address)
+    }
+
     /// Returns who has answered a loaded run.
     pub fn answerers_of(&self, run: RunId) -> Option<Answerers> {
         self.runs.get(&run).map(Answerers::from_run)
@@ -111,6 +150,19 @@ impl Answerers {
     /// Whether it is known which model answers to `asked`.
     pub fn knows(&self, asked: &str) -> bool {
         self.models.contains_key(asked)
+    }
+
+    /// Whether each model has come with the path of its weights, and not only with a name.
+    pub fn names_weights(&self) -> bool {
+        let mut models = self.models.values().flatten();
+        !self.models.is_empty() && models.all(|model| !model.root.is_empty())
+    }
+
+    /// Describes how these models have replaced the `earlier` ones. A few earlier answers of a gateway's fallback do not
+    /// make today's model a new one, so both directions must differ.
+    pub fn replacement_of(&self, earlier: &Self) -> Option<String> {
+        earlier.change_since(self)?;
+        self.change_since(earlier)
     }
 
     /// Describes a server or a model of `earlier` that is not among these.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use roundhouse_core::Event;
+use roundhouse_core::runs::sources::ServerChange;
 use roundhouse_core::workers::checks::CheckId;
 use roundhouse_proto::check::{CHECKED_FILES_MAX, CheckQuestion};
 use roundhouse_proto::method_files::{FileHistory, MethodFiles, SourceSnapshot};
@@ -106,9 +107,13 @@ async fn store_snapshot(control: &ControlService, snapshot: SourceSnapshot) -> R
 pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<v1::InspectRunReply, Status> {
     let _samples = control.events.load(run).await?;
     let found = query(&control.events, move |core, _| {
-        core.answerers_of(run).zip(core.submitted_unix_us(run))
+        Some((
+            core.answerers_of(run)?,
+            core.submitted_unix_us(run)?,
+            core.server_change(run),
+        ))
     });
-    let (answerers, submitted_unix_us) = found.await?.ok_or_else(|| unknown(run))?;
+    let (answerers, submitted_unix_us, server_change) = found.await?.ok_or_else(|| unknown(run))?;
 
     let mut files = files_of(&control.events, &control.blobs, run).await?;
     if !files.read.is_empty()
@@ -134,6 +139,8 @@ pub(super) async fn inspect_run(control: &ControlService, run: RunId) -> Result<
         submitted_unix_us,
         own_files: files.own_files().into_iter().collect(),
         earlier_files: files.earlier_files().into_iter().collect(),
+        has_other_server: server_change.is_some(),
+        has_other_checkpoint: server_change == Some(ServerChange::Checkpoint),
     })
 }
 

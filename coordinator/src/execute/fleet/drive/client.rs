@@ -17,7 +17,7 @@ use crate::client::{CoordinatorConnection, wait_for};
 use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::RunStatus;
 use crate::execute::driver::next_stage::WantedStage;
-use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
+use crate::execute::experiment::back_end::BackEnd;
 use crate::execute::experiment::bill::ExperimentBill;
 use crate::execute::fleet::plan::{FleetSetup, PlannedFleetRun, history};
 use crate::execute::fleet::submit::Submitter;
@@ -81,7 +81,7 @@ impl BackEnd for FleetBackEnd<'_> {
         true
     }
 
-    fn plan_stage(&mut self, _: &PlannedFleetRun, _: &WantedStage) -> anyhow::Result<PlannedStage<Self>> {
+    fn plan_stage(&mut self, _: &PlannedFleetRun, _: &WantedStage) -> anyhow::Result<PlannedFleetRun> {
         bail!(HANDED_OVER)
     }
 

@@ -28,8 +28,6 @@ pub(crate) struct StagePlanner<'a> {
 pub(crate) struct DerivedStage {
     pub(crate) spec: RunSpec,
     pub(crate) step: Step,
-    /// The first stage, as it is stored.
-    pub(crate) first: KnownRun,
 }
 
 impl StagePlanner<'_> {
@@ -64,7 +62,7 @@ impl StagePlanner<'_> {
 
         planner.identify(&mut wanted);
         let step = planner.choose(&mut spec, wanted, "", &mut MessageList::default())?;
-        Ok(DerivedStage { spec, step, first })
+        Ok(DerivedStage { spec, step })
     }
 
     /// Finds out whether `stage` would get the model that has answered the run `first`.

@@ -23,7 +23,7 @@ use crate::console::signals::was_signalled;
 use crate::execute::driver::StartOrder;
 use crate::execute::driver::facts::{MethodHealth, RunStatus};
 use crate::execute::driver::next_stage::WantedStage;
-use crate::execute::experiment::back_end::{BackEnd, PlannedStage};
+use crate::execute::experiment::back_end::BackEnd;
 use crate::execute::experiment::bill::ExperimentBill;
 use crate::execute::local::model::model_check;
 use crate::execute::local::model::served::CurrentServer;
@@ -125,16 +125,15 @@ impl BackEnd for LocalBackEnd<'_> {
         &mut self,
         first: &PlannedLocalRun,
         wanted: &WantedStage,
-    ) -> anyhow::Result<PlannedStage<Self>> {
+    ) -> anyhow::Result<PlannedLocalRun> {
         let (stored, _) = single_run::submitted(&self.results_dir(first).join(STATE_DIR))?;
         let mut request = first.request.clone();
         request.options.samples = Some(wanted.plan.samples.end - wanted.plan.samples.start);
         request.options.stage = Some(wanted.options(stored));
 
         let mut planner = DirectoryPlanner::read(&self.experiment.dir, Approval::Given, Reuse::StoredRuns)?;
-        let first = planner.read_first_stage(&first.step.run.name)?;
-        let run = planner.add(request, RunPurpose::Baseline, &mut MessageList::default())?;
-        Ok(PlannedStage { run, first })
+        planner.read_first_stage(&first.step.run.name)?;
+        planner.add(request, RunPurpose::Baseline, &mut MessageList::default())
     }
 
     fn check_model(
@@ -296,6 +295,7 @@ impl LocalBackEnd<'_> {
             part,
             server,
             answering_dir: dir.join(&step.answering_run().name),
+            has_only_moved: setup.has_only_moved,
         })
     }
 

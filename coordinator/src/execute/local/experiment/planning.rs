@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use roundhouse_core::run::RunSpec;
+use roundhouse_core::runs::sources::Answerers;
 use roundhouse_proto::SessionSettings;
 use roundhouse_results::model::measurement::Aspect;
 use roundhouse_server::driver::stamp;
@@ -30,9 +31,8 @@ use crate::plan::older_releases::packages::InheritanceScope;
 use crate::plan::older_releases::protocol::EarlierSettings;
 use crate::plan::renewal::{CurrentModel, note_kept_baseline};
 use crate::plan::token_limit::{ComparisonLimits, ReasoningCheck};
-use crate::plan::{
-    Action, KnownRun, Planner, ReuseScope, StoredRun, StoredRuns, WantedRun, neighbours, reasons,
-};
+use crate::plan::weights::{self, ChangedRun};
+use crate::plan::{Action, Planner, ReuseScope, StoredRun, StoredRuns, WantedRun, neighbours, reasons};
 use crate::request::machine::Machine;
 use crate::request::{Approval, Reuse, RunPurpose, RunRequest, Stages};
 use crate::spec::build::RunDraft;
@@ -48,6 +48,8 @@ pub(super) struct LocalSetup {
     pub(super) session: SessionSettings,
     /// The directory of the baseline that it extends, if it is a later stage.
     pub(super) first_stage: Option<PathBuf>,
+    /// Whether its stored answers came from another address, but from the weights that the server reports now.
+    pub(super) has_only_moved: bool,
 }
 
 /// Gathers the facts that the planner needs. It never changes a run.
@@ -124,8 +126,8 @@ impl<'a> DirectoryPlanner<'a> {
         })
     }
 
-    /// Prepares for planning a later stage of the baseline `name`, and returns that baseline.
-    pub(super) fn read_first_stage(&mut self, name: &str) -> anyhow::Result<KnownRun> {
+    /// Prepares for planning a later stage of the baseline `name`.
+    pub(super) fn read_first_stage(&mut self, name: &str) -> anyhow::Result<()> {
         let found = self.stored.runs.iter().find(|stored| stored.run.name == name);
         let run = &found
             .with_context(|| format!("read the settings of `{name}`"))?
@@ -136,7 +138,7 @@ impl<'a> DirectoryPlanner<'a> {
             run: run.clone(),
             progress: status.map(|status| status.progress),
         });
-        Ok(run.clone())
+        Ok(())
     }
 
     /// Returns the names of the runs that `--new` has replaced, in this command or before.
@@ -188,6 +190,10 @@ impl<'a> DirectoryPlanner<'a> {
                 .renew_other_models(&wanted, &current, &mut self.stored, messages);
         }
 
+        let changed = self.changed_runs(&wanted, purpose);
+        let current = self.check_moved_server(&request, &changed, &spec, &servers, messages)?;
+        weights::replace_other_weights(&mut wanted, &changed, &current, &mut self.stored, messages);
+
         let usual = UsualDirectory::new(self.dir, &request.options, &spec, &wanted.run);
         wanted.run.name = usual.assign(&wanted, &self.planner, &mut self.stored);
         if let Some(first) = &self.first_stage {
@@ -218,6 +224,16 @@ impl<'a> DirectoryPlanner<'a> {
         reasons::note_earlier_replies(&step, &reply_sources, messages);
         note_kept_baseline(&wanted, &step, &self.stored.runs, messages);
 
+        let moved = changed
+            .iter()
+            .find(|changed| changed.name == step.answering_run().name);
+        if let Some(moved) = moved
+            && run.is_dry()
+            && moved.needs_check(&spec.session.model)
+        {
+            weights::note_pending_check(moved, messages);
+        }
+
         let name = self.dir.file_name().unwrap_or_default().to_string_lossy();
         if self.stored.runs.is_empty()
             && neighbours::may_help(&name, self.reuse, &step)
@@ -236,6 +252,7 @@ impl<'a> DirectoryPlanner<'a> {
             step,
             reply_sources,
             setup: LocalSetup {
+                has_only_moved: moved.is_some_and(|moved| moved.has_weights_of(&current)),
                 servers,
                 session: spec.session,
                 first_stage: self
@@ -285,6 +302,70 @@ impl<'a> DirectoryPlanner<'a> {
 
         older.fit(&mut resolved.spec, "choose another `--output-dir`", messages);
         Ok(resolved)
+    }
+
+    /// Returns the runs that could give `wanted` its results, although they had another address or checkpoint.
+    fn changed_runs(&self, wanted: &WantedRun, purpose: RunPurpose) -> Vec<ChangedRun> {
+        // A later stage keeps to the model of its first one.
+        if self.first_stage.is_some() {
+            return Vec::new();
+        }
+
+        let mut changed = Vec::new();
+        for run in self.planner.runs_counting_for(wanted, &self.stored.runs) {
+            // Only a baseline takes the samples of another server from a run with other questions.
+            let stands_alone = purpose == RunPurpose::Baseline || wanted.repeats(run);
+            if stands_alone && let Some(change) = run.server_change(&wanted.run) {
+                let status = directory::read_status(&self.dir.join(&run.name)).ok().flatten();
+                changed.push(ChangedRun {
+                    name: run.name.clone(),
+                    is_later_stage: run.is_later_stage,
+                    change,
+                    answerers: status.map(|status| status.progress.answerers).unwrap_or_default(),
+                });
+            }
+        }
+        changed
+    }
+
+    /// Asks the servers for their models, if that decides whether one of the `changed` runs is kept. That starts the server
+    /// of `--serve`, unless the checkpoint's files have already answered the question.
+    fn check_moved_server(
+        &mut self,
+        request: &RunRequest<Machine>,
+        changed: &[ChangedRun],
+        spec: &RunSpec,
+        servers: &ModelServers,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<Answerers> {
+        let session = &spec.session;
+        let serves_checkpoint = request.place.serve.is_some() && spec.observed.checkpoint.is_some();
+        let has_same_files = |name: &str| {
+            let mut runs = self.stored.runs.iter().map(|stored| &stored.run);
+            serves_checkpoint && runs.any(|run| run.name == name && run.has_checkpoint)
+        };
+        let needs_check = |run: &ChangedRun| run.needs_check(&session.model) && !has_same_files(&run.name);
+        if self.approval == Approval::DryRun || !changed.iter().any(needs_check) {
+            return Ok(Answerers::default());
+        }
+
+        messages.flush();
+        let server = self.server.switch_to(request)?;
+        let servers = match &server {
+            Some(server) => servers.at(&server.url()),
+            None => servers.clone(),
+        };
+
+        let asking = model_check::current_models(&servers, session, &request.place.endpoints, variable);
+        let checked = LocalRun::new(request, self.approval, server.as_deref())
+            .wait_for_server(&session.model)
+            .and_then(|()| block_on(asking));
+        match checked {
+            Ok(current) => Ok(current.answerers),
+            Err(error) if was_signalled() => Err(error),
+            // A finished run needs no server, and any other fails when its turn comes.
+            Err(_) => Ok(Answerers::default()),
+        }
     }
 
     /// Reads the progress of the runs that `wanted` may use. A store that cannot be opened fails when its turn comes.

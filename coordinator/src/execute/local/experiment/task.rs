@@ -21,12 +21,14 @@ pub(super) struct RunTask {
     pub(super) server: Option<Arc<ServedModel>>,
     /// The directory of the run whose answers it has or takes.
     pub(super) answering_dir: PathBuf,
+    /// Whether the server has reported the weights that have answered that run at another address.
+    pub(super) has_only_moved: bool,
 }
 
 impl RunTask {
     /// Follows the run until it stops, and returns its exit code.
     pub(super) fn perform(self) -> anyhow::Result<ExitCode> {
-        if self.server.is_none() {
+        if self.server.is_none() && !self.has_only_moved {
             self.warn_of_other_servers()?;
         }
 

@@ -29,9 +29,9 @@ fn invalid_hello_field_is_named() {
             => "field `labels[0].key` of {}: expected at most 256 bytes, got 257",
         labels = vec![v1::Label { key: String::new(), value: long(NAME_MAX_BYTES) }]
             => "field `labels[0].value` of {}: expected at most 256 bytes, got 257",
-        endpoints = vec![v1::EndpointOffer { name: long(NAME_MAX_BYTES), benched: None, server: None, command: None, has_key: false }]
+        endpoints = vec![v1::EndpointOffer { name: long(NAME_MAX_BYTES), benched: None, server: None, command: None, checkpoint: None, has_key: false }]
             => "field `endpoints[0].name` of {}: expected at most 256 bytes, got 257",
-        endpoints = vec![v1::EndpointOffer { name: String::new(), benched: Some(v1::KeyRefusal { cause: 1, reason: long(REASON_MAX_BYTES) }), server: None, command: None, has_key: false }]
+        endpoints = vec![v1::EndpointOffer { name: String::new(), benched: Some(v1::KeyRefusal { cause: 1, reason: long(REASON_MAX_BYTES) }), server: None, command: None, checkpoint: None, has_key: false }]
             => "field `endpoints[0].benched.reason` of {}: expected at most 4096 bytes, got 4097",
         test_sets = vec![short()] => "field `test_sets[0]` of {}: expected 32 bytes, got 3",
         test_sets = vec![vec![0; 32].into(); DIGESTS_MAX + 1]

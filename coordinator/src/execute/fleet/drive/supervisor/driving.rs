@@ -229,7 +229,7 @@ impl Attempt<'_> {
             .spec
             .sources()
             .filter_map(|source| self.index_of(source.run));
-        let outline = StageOutline::new(&stage.step, &stage.first, sources.collect());
+        let outline = StageOutline::new(&stage.step, sources.collect());
         self.stages.push(stage);
         Ok(outline)
     }

@@ -57,7 +57,7 @@ impl Mandate<'_> {
         stage: &mut DerivedStage,
         planner: &StagePlanner<'_>,
     ) -> anyhow::Result<()> {
-        let DerivedStage { spec, step, .. } = stage;
+        let DerivedStage { spec, step } = stage;
         if self.has_started(spec.run) {
             return Ok(());
         }
