@@ -18,6 +18,7 @@ mod losses;
 mod methods;
 mod operations;
 mod owners;
+mod paying_once;
 mod readme;
 mod secure;
 mod standby;

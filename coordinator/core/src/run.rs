@@ -4,6 +4,7 @@ pub mod fingerprint;
 mod kept;
 pub mod method_version;
 pub mod observed;
+mod overlap;
 pub mod questions;
 pub(crate) mod stored;
 

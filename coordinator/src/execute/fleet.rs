@@ -50,13 +50,15 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     }
 
     let cache = &ProblemCache::default();
-    let plan = RunPreparer::new(client, request, cache).await?.plan()?;
+    let mut preparer = RunPreparer::new(client, request, cache).await?;
+    let plan = preparer.plan()?;
+    let listed = preparer.into_listed_runs();
     if request.output == FleetOutput::Estimate {
         print_estimate(client, request, &plan.runs).await?;
         return Ok(ExitCode::SUCCESS);
     }
 
-    let submitter = Submitter::new(client, request, &plan.runs).await?;
+    let submitter = Submitter::new(client, request, &plan.runs, listed).await?;
     let is_handed_over = !plan.baselines.is_empty();
     let waits = request.output == FleetOutput::Follow;
     if !request.is_experiment {

@@ -2897,6 +2897,17 @@ pub struct SubmitRequest {
     /// The client's user name, at most 256 bytes; empty if unknown. A coordinator that requires credentials ignores it.
     #[prost(string, tag = "4")]
     pub user: ::prost::alloc::string::String,
+    /// The runs among which the client has planned this one. Any other run of the caller's under `name` becomes a further
+    /// source, if it has some of the same samples. Unset if the run gets no further sources.
+    #[prost(message, optional, tag = "5")]
+    pub listed: ::core::option::Option<ListedRuns>,
+}
+/// The runs that a client has seen.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedRuns {
+    /// Their ids, 16 bytes each.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub runs: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// The result of submitting a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -71,7 +71,7 @@ pub(super) async fn retry(
     let mut built = BuiltRun::derived(spec);
     printing(|messages| planner.add(&mut built, RunPurpose::Measured, "", messages))?;
     let BuiltRun { mut spec, parts, .. } = built;
-    let submitted = upload_and_submit(client, &mut spec, "", parts).await?;
+    let submitted = upload_and_submit(client, &mut spec, "", parts, None).await?;
 
     let retried = RetryOutput {
         submitted: &submitted,

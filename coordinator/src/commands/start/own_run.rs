@@ -165,6 +165,7 @@ impl OwnRun {
                 name: String::new(),
                 spec: digest.into(),
                 user: String::new(),
+                listed: None,
             };
             let reply = submissions
                 .submit(request, Some(owner()))

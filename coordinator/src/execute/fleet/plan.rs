@@ -14,6 +14,8 @@ pub(super) mod stages;
 mod versions;
 mod weights;
 
+use std::collections::BTreeSet;
+
 use roundhouse_core::run::RunSpec;
 use roundhouse_proto::{Digest, Role, RunId};
 use roundhouse_server::driver::stamp;
@@ -135,11 +137,12 @@ impl<'a> RunPreparer<'a> {
     }
 
     /// Plans the request's runs and their baselines, and prints the reasons.
-    pub(super) fn plan(mut self) -> anyhow::Result<FleetPlan> {
+    pub(super) fn plan(&mut self) -> anyhow::Result<FleetPlan> {
         let requests = &self.request.runs;
         let add = |request, purpose, messages: &mut MessageList| self.add(request, purpose, messages);
         let mut runs = printing(|messages| plan_with_baselines(requests, messages, add))?;
         self.unused.warn();
+        printing(|messages| self.note_local_runs(&runs, messages));
 
         // The first run stores the whole list. So if the command is interrupted, and then repeated without `--new`, its
         // table never has the old runs that it had not reached.
@@ -155,6 +158,11 @@ impl<'a> RunPreparer<'a> {
             runs,
             baselines: self.planner.baselines().clone(),
         })
+    }
+
+    /// Returns the stored runs that the plan has considered.
+    pub(super) fn into_listed_runs(self) -> BTreeSet<RunId> {
+        self.planner.listed
     }
 
     /// Plans the next run.

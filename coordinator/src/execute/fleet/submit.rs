@@ -7,6 +7,8 @@ pub(super) mod handover;
 pub mod upload;
 mod upload_progress;
 
+use std::collections::BTreeSet;
+
 use roundhouse_core::limits::pricing::RunBudget;
 use roundhouse_core::run::{RunSource, RunSpec};
 use roundhouse_core::views::status::RunState;
@@ -33,6 +35,8 @@ pub(crate) struct Submitter<'a> {
     /// The stored run whose budget the new ones join.
     budget_owner: Option<RunId>,
     must_cancel_replaced: bool,
+    /// The runs that the plan has considered: the listed ones, and the command's own.
+    considered: BTreeSet<RunId>,
     /// The runs so far, until [`Self::note_joined_budget`] has counted them. Later ones would find the command's own runs.
     submitted: Option<Vec<SubmitOutput>>,
 }
@@ -42,6 +46,7 @@ impl<'a> Submitter<'a> {
         client: &'a CoordinatorConnection,
         request: &'a FleetRequest,
         planned: &[PlannedFleetRun],
+        listed: BTreeSet<RunId>,
     ) -> anyhow::Result<Self> {
         let mut budget_owner = None;
         if request.is_experiment {
@@ -57,6 +62,7 @@ impl<'a> Submitter<'a> {
             request,
             budget_owner,
             must_cancel_replaced: is_renewed || has_new_weights,
+            considered: listed,
             submitted: Some(Vec::new()),
         })
     }
@@ -94,7 +100,9 @@ impl<'a> Submitter<'a> {
         }
 
         let parts = std::mem::take(&mut built.parts);
-        let output = upload_and_submit(self.client, spec, &self.request.subdirectory, parts).await?;
+        let listed = (self.request.reuse == Reuse::StoredRuns).then_some(&self.considered);
+        let output = upload_and_submit(self.client, spec, &self.request.subdirectory, parts, listed).await?;
+        self.considered.insert(output.run);
         if output.repeated {
             note_repeat(self.client, spec).await?;
         }

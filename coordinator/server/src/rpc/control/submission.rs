@@ -8,7 +8,9 @@
 mod outputs;
 mod release;
 mod replies;
+mod unlisted;
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -102,12 +104,14 @@ impl RunSubmitter {
             return Err(invalid(fields.refuse("name", expected, got)));
         }
 
-        let priority_max = priority_max(owner.as_ref());
+        let parse_ids = |listed: v1::ListedRuns| -> Result<BTreeSet<RunId>, Status> {
+            listed.runs.iter().map(|id| parse_run_id(fields, id)).collect()
+        };
+        let listed = request.listed.map(parse_ids).transpose()?;
 
         // Use a separate task, so that the submission completes even if the client disconnects.
         let submissions = self.clone();
-        let accepted =
-            tokio::spawn(async move { submissions.accept(run, spec, name, owner, priority_max).await });
+        let accepted = tokio::spawn(async move { submissions.accept(run, spec, name, owner, listed).await });
         joined(accepted).await?
     }
 
@@ -140,7 +144,7 @@ impl RunSubmitter {
         mut digest: Digest,
         name: String,
         owner: Option<Owner>,
-        priority_max: i8,
+        listed: Option<BTreeSet<RunId>>,
     ) -> Result<v1::SubmitReply, Status> {
         let _lock = self.lock().await;
         let registry = &self.registry;
@@ -189,6 +193,7 @@ impl RunSubmitter {
                 });
             }
         };
+        let priority_max = priority_max(owner.as_ref());
         if spec.priority > priority_max {
             return Err(Status::permission_denied(
                 Diagnostic::new(format!(
@@ -201,6 +206,18 @@ impl RunSubmitter {
         }
 
         self.check_superseded(&spec, owner.as_ref())?;
+
+        // This happens under the lock, so of two runs that arrive together, the second always finds the first.
+        if known.is_none()
+            && let Some(listed) = &listed
+        {
+            let unlisted = self.unlisted_runs(listed, &name, owner.as_ref()).await?;
+            let adding = self.add_sources(Arc::clone(&spec), unlisted, name.clone());
+            if let Some((with_sources, its_digest)) = adding.await? {
+                spec = Arc::new(with_sources);
+                digest = its_digest;
+            }
+        }
 
         let mut source_holds = Vec::new();
         for source in spec.sources() {

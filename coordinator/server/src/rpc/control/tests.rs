@@ -153,6 +153,7 @@ async fn invalid_run_is_rejected_and_leaves_nothing() {
         run: spec(1).run.into(),
         name: String::new(),
         spec: Digest::compute(&text).into(),
+        listed: None,
     };
     let refused = bench.control.submit(request.clone()).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
@@ -532,6 +533,7 @@ async fn single_run_coordinator_rejects_submissions() {
         run: run.into(),
         name: String::new(),
         spec: Digest::compute(b"spec").into(),
+        listed: None,
     };
     let refused = control.submit(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);

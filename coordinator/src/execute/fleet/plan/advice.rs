@@ -1,18 +1,25 @@
 //! Points to stored work that a fleet's planner cannot use by itself. A failed request only leaves the advice out.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use roundhouse_core::views::status::RunState;
+use roundhouse_proto::amounts::counted;
 use roundhouse_proto::shell::{shell_path, shell_word};
 use roundhouse_results::model::summary::SummaryDocument;
 use roundhouse_runtime::log::MessageKind;
+use roundhouse_storage::data_dir::STATE_DIR;
 
-use super::RunPreparer;
+use super::{PlannedFleetRun, RunPreparer};
 use crate::client::listing::RunScope;
 use crate::client::run_files::fetch_summary;
 use crate::messages::list::MessageList;
+use crate::plan::directory::ends_with_id;
 use crate::plan::{Action, Step, neighbours, renewal};
 use crate::request::{Fleet, RunRequest};
+
+/// The directory in which `run` keeps its experiments by default.
+const LOCAL_OUTPUT_DIR: &str = "baseline_outputs";
 
 impl RunPreparer<'_> {
     pub(super) async fn advise(&self, run: &RunRequest<Fleet>, step: &Step, messages: &mut MessageList) {
@@ -39,6 +46,32 @@ impl RunPreparer<'_> {
 
         if matches!(step.action, Action::Finished) && self.lacked_libraries(step).await.unwrap_or(false) {
             self.suggest_judging(run, &step.run.name, messages);
+        }
+    }
+
+    /// Says so if the command pays for samples although this machine has a local experiment of the same name.
+    pub(super) fn note_local_runs(&self, runs: &[PlannedFleetRun], messages: &mut MessageList) {
+        let name = &self.request.subdirectory;
+        let pays = |run: &PlannedFleetRun| {
+            run.step.is_new() && neighbours::may_help(name, self.request.reuse, &run.step)
+        };
+        if name.is_empty() || !runs.iter().any(pays) {
+            return;
+        }
+
+        let dir = Path::new(LOCAL_OUTPUT_DIR).join(name);
+        let entries = dir.read_dir().into_iter().flatten().flatten();
+        let local_count = entries
+            .filter(|entry| ends_with_id(&entry.file_name().to_string_lossy()))
+            .filter(|entry| entry.path().join(STATE_DIR).is_dir())
+            .count();
+        if local_count > 0 {
+            messages.notice(format!(
+                "a cluster cannot reuse the {} in `{}`, so it draws its own samples, and counts only its own runs",
+                counted(local_count, "local run"),
+                dir.display()
+            ));
+            messages.hint("to continue the local experiment instead, use `coordinator run`");
         }
     }
 

@@ -30,6 +30,8 @@ pub(crate) struct FleetPlanner {
     pub(super) stored: StoredRuns,
     /// The listed runs that are not in `stored` yet. `None` until the coordinator has been asked.
     unread: Option<Vec<SeenRun>>,
+    /// The ids of all listed runs.
+    pub(super) listed: BTreeSet<RunId>,
     /// The ids of the runs that `--new` has replaced, even if they have been deleted since.
     superseded: BTreeSet<RunId>,
     /// The ids of the overtaken runs that a new run may replace.
@@ -84,6 +86,7 @@ impl FleetPlanner {
                 .sort_by_key(|run| (run.owner != list.caller, run.started_unix_s));
 
             self.damaged = list.damaged.iter().map(|damaged| damaged.run).collect();
+            self.listed = list.runs.iter().map(|run| run.run).collect();
             self.unread = Some(list.runs);
         }
 

@@ -1,8 +1,11 @@
 //! Uploads a run and submits it, unless the coordinator has it already.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, bail};
 use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::BlobSpool;
+use roundhouse_proto::RunId;
 use roundhouse_proto::wire::{FieldReader, v1};
 use roundhouse_server::memory;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, NAME_CHARS_MAX, one_line};
@@ -23,7 +26,7 @@ use crate::request::{Fleet, RunRequest};
 const ROUNDS_MAX: u32 = 3;
 
 /// Uploads the blobs and submits the run, unless the coordinator already has it. `spec` gets the id that the run has
-/// for this owner.
+/// for this owner. If the run was planned among the `listed` ones, it also takes samples from those that have arrived since.
 ///
 /// # Errors
 /// Fails if the coordinator rejects the run, does not respond, or requests a blob that is not in `blobs`.
@@ -32,6 +35,7 @@ pub(crate) async fn upload_and_submit(
     spec: &mut RunSpec,
     name: &str,
     mut blobs: BlobSpool,
+    listed: Option<&BTreeSet<RunId>>,
 ) -> anyhow::Result<SubmitOutput> {
     let requested_id = spec.run;
     let mut conflict = None;
@@ -56,6 +60,9 @@ pub(crate) async fn upload_and_submit(
             name: name.to_owned(),
             spec: digest.into(),
             user: user_name().unwrap_or_default(),
+            listed: listed.map(|runs| v1::ListedRuns {
+                runs: runs.iter().copied().map(Into::into).collect(),
+            }),
         };
 
         upload_progress::upload_visibly(client, &blobs)
@@ -182,7 +189,7 @@ mod tests {
             blobs.put(b"a statement").unwrap();
             blobs
         };
-        let first = upload_and_submit(&client, &mut asked, "mine", blobs())
+        let first = upload_and_submit(&client, &mut asked, "mine", blobs(), None)
             .await
             .unwrap();
         assert_eq!((first.run, first.repeated), (asked.run, false));
@@ -198,7 +205,7 @@ mod tests {
 
         let mut later = asked.clone();
         later.started.unix_us += 1;
-        let second = upload_and_submit(&client, &mut later, "mine", blobs())
+        let second = upload_and_submit(&client, &mut later, "mine", blobs(), None)
             .await
             .unwrap();
         assert_eq!((second.run, second.repeated), (asked.run, true));
@@ -215,7 +222,7 @@ mod tests {
         let mut asked = spec();
         // The other submission arrives between this client's lookup and its own submission.
         fake.known().submitted_by_another = true;
-        let submitted = upload_and_submit(&fake.client(), &mut asked, "", BlobSpool::default()).await;
+        let submitted = upload_and_submit(&fake.client(), &mut asked, "", BlobSpool::default(), None).await;
         let submitted = submitted.unwrap();
         assert_eq!((submitted.run, submitted.repeated), (asked.run, true));
         assert_eq!(submitted.dir, fake.known().runs[0].dir);

@@ -78,6 +78,7 @@ impl ControlFixture {
             run: spec.run.into(),
             name: name.to_owned(),
             spec: digest.into(),
+            listed: None,
         };
         self.control.submit(request).await.map(Response::into_inner)
     }

@@ -11,6 +11,7 @@ async fn submit_as(bench: &mut ControlFixture, person: &str, spec: &RunSpec, nam
         run: spec.run.into(),
         name: name.to_owned(),
         spec: Digest::compute(&text).into(),
+        listed: None,
     };
     for blob in blobs().into_iter().chain([text]) {
         bench.put(blob).await;

@@ -84,6 +84,7 @@ impl Mandate<'_> {
                 spec,
                 &self.comparison.experiment,
                 BlobSpool::default(),
+                None,
             )
             .await?;
             if output.repeated {
