@@ -298,6 +298,12 @@ pub enum WorkerMsg {
         /// The size of the server's context, if the session needs a larger one.
         small_context: Option<u64>,
     },
+    /// The worker hands back a job that its previous process has left unfinished, after delivering what that process had
+    /// in its outbox. The worker does not know which calls were in flight.
+    Abandoned {
+        /// The lease.
+        lease: LeaseId,
+    },
     /// The worker has stopped the job that it held under this lease, and has discarded all of the job's data. Sent in
     /// reply to [`CoordMsg::Cancel`] and [`CoordMsg::Forget`], even if the lease is unknown.
     Dropped {

@@ -370,6 +370,7 @@ impl Coordinator {
 
         if let WorkerMsg::Started { lease }
         | WorkerMsg::Dropped { lease }
+        | WorkerMsg::Abandoned { lease }
         | WorkerMsg::Session { lease, .. }
         | WorkerMsg::Result { lease, .. }
         | WorkerMsg::CallWanted { lease, .. }
@@ -465,6 +466,7 @@ impl Coordinator {
                 }
                 self.job_returned(now, id, lease, reason, unaccounted, effects);
             }
+            WorkerMsg::Abandoned { lease } => self.job_abandoned(now, link, lease, effects),
             WorkerMsg::Goodbye { .. } => {
                 self.end_drain(worker, effects);
                 self.take_back_cut_sessions(now, worker, effects);
@@ -480,15 +482,9 @@ impl Coordinator {
         id: JobId,
         lease: LeaseId,
         mut reason: String,
-        mut unaccounted: u32,
+        unaccounted: u32,
         effects: &mut Effects,
     ) {
-        // A restarted worker reports one call, because it does not know how many were in flight.
-        if unaccounted > 0
-            && let Some(run) = self.runs.get(&id.run)
-        {
-            unaccounted = unaccounted.max(run.calls_in_flight_max(&id));
-        }
         self.count_unaccounted(&id, unaccounted);
 
         // The worker does not know why its call was refused or abandoned.

@@ -450,6 +450,7 @@ impl LinkService {
             | WorkerMsg::Credit { .. }
             | WorkerMsg::Ping { .. }
             | WorkerMsg::Started { .. }
+            | WorkerMsg::Abandoned { .. }
             | WorkerMsg::Dropped { .. }
             | WorkerMsg::CallWanted { .. }
             | WorkerMsg::CallsProgressed { .. }

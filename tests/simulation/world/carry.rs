@@ -382,8 +382,9 @@ impl World {
         if has_finished {
             self.release_job(i, lease);
         } else if is_spooled && is_empty {
-            // A call may have been in flight.
-            self.give_back(i, lease, "the worker was restarted".to_owned(), 1);
+            let msg = WorkerMsg::Abandoned { lease };
+            self.send_up(i, |link| Event::Received { link, msg });
+            self.release_job(i, lease);
         }
     }
 

@@ -401,7 +401,7 @@ impl World {
             }
         }
         if let Some((i, lease)) = self.rng.pick(&held) {
-            self.give_back(i, lease, "no room".to_owned(), 0);
+            self.give_back(i, lease, "no room".to_owned());
         }
     }
 

@@ -138,7 +138,7 @@ impl World {
                     },
                 });
             }
-            return self.give_back(i, lease, reason, 0);
+            return self.give_back(i, lease, reason);
         }
         self.check_call(lease, key);
         let serial = self.ledger.pay(key, lease);
@@ -188,13 +188,13 @@ impl World {
         }
     }
 
-    pub(super) fn give_back(&mut self, i: usize, lease: LeaseId, reason: String, unaccounted: u32) {
+    pub(super) fn give_back(&mut self, i: usize, lease: LeaseId, reason: String) {
         self.send_up(i, |link| Event::Received {
             link,
             msg: WorkerMsg::Nack {
                 lease,
                 reason,
-                unaccounted,
+                unaccounted: 0,
                 is_outage: false,
                 edited_file: None,
                 small_context: None,

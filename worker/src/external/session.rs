@@ -59,6 +59,8 @@ pub(super) struct MethodSession<'a, M, P: SessionPort> {
     /// The calls that wait until fewer are in flight.
     queued: VecDeque<QueuedCall>,
     calls_in_flight: u32,
+    /// The number of answers that the coordinator has yet to acknowledge.
+    unstored_answers: u32,
     /// The number of stored answers, including those of earlier attempts.
     answer_count: u32,
     /// The number of calls that may have been billed, and that no event records yet.
@@ -142,6 +144,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             waiting: Vec::new(),
             queued: VecDeque::new(),
             calls_in_flight: 0,
+            unstored_answers: 0,
             unaccounted: 0,
             last_finish: None,
             has_lacked_tests: false,
@@ -316,7 +319,8 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         });
     }
 
-    /// Starts queued calls. Unless an event says otherwise, the coordinator assumes that a crash interrupts one call.
+    /// Starts queued calls. Unless an event says otherwise, the coordinator assumes that a crash interrupts one call,
+    /// or none if an answer was still unacknowledged.
     fn start_calls(&mut self) {
         let room = (PARALLEL_CALLS_MAX - self.calls_in_flight) as usize;
         let batch_size = room.min(self.queued.len());
@@ -327,9 +331,10 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         self.calls_in_flight += u32::try_from(batch.len()).expect("at most `PARALLEL_CALLS_MAX`");
 
         let in_flight = self.calls_in_flight;
+        let is_parallel = in_flight > 1 || self.unstored_answers > 0;
         let mut port = self.port.clone();
         self.call_steps.push(Box::pin(async move {
-            if in_flight > 1 {
+            if is_parallel {
                 let event = SessionEvent::CallsInFlight { n: in_flight };
                 port.store(event, Vec::new()).await?;
             }
@@ -348,8 +353,14 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
                     Err(error) => self.fail_call(&call, error).map_err(SessionStop::Interrupted)?,
                 }
             }
-            CallStep::Stored(id, answer) => self.calls.finish(id, Ok(answer)),
-            CallStep::SetAside(call) => self.queued.push_front(call),
+            CallStep::Stored(id, answer) => {
+                self.unstored_answers -= 1;
+                self.calls.finish(id, Ok(answer));
+            }
+            CallStep::SetAside(call) => {
+                self.unstored_answers -= 1;
+                self.queued.push_front(call);
+            }
             CallStep::Reported(client) => drop(client.send(json_reply(&serde_json::json!({})))),
         }
         Ok(())
@@ -411,6 +422,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             estimated_tokens: answer.estimated_tokens(),
         };
 
+        self.unstored_answers += 1;
         let next_step = if answer.is_set_aside() {
             CallStep::SetAside(queued)
         } else {

@@ -72,15 +72,7 @@ fn result(of: LeaseId) -> WorkerMsg {
 }
 
 fn restarted(lease: LeaseId) -> WorkerMsg {
-    WorkerMsg::Nack {
-        lease,
-        reason: "its worker was restarted".to_owned(),
-        unaccounted: 1,
-        is_outage: false,
-        edited_file: None,
-        small_context: None,
-        needed_api: None,
-    }
+    WorkerMsg::Abandoned { lease }
 }
 
 struct OutboxFixture {

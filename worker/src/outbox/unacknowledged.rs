@@ -131,6 +131,7 @@ fn ends_job(msg: &WorkerMsg) -> bool {
 fn renamed(mut msg: WorkerMsg, name: LeaseId) -> WorkerMsg {
     if let WorkerMsg::Session { lease, .. }
     | WorkerMsg::Result { lease, .. }
+    | WorkerMsg::Abandoned { lease }
     | WorkerMsg::Nack { lease, .. } = &mut msg
     {
         *lease = name;
@@ -182,16 +183,7 @@ impl PendingMessages {
         }
 
         if let Some(lease_messages) = self.leases.get_mut(&lease) {
-            lease_messages.farewell = (!has_ended).then(|| WorkerMsg::Nack {
-                lease,
-                reason: "its worker was restarted".to_owned(),
-                // A model call may have been in flight, and may have been billed.
-                unaccounted: 1,
-                is_outage: false,
-                edited_file: None,
-                small_context: None,
-                needed_api: None,
-            });
+            lease_messages.farewell = (!has_ended).then_some(WorkerMsg::Abandoned { lease });
             lease_messages.file = Some(StoredFile {
                 name: lease,
                 bytes: contents.bytes,

@@ -123,16 +123,8 @@ async fn unacknowledged_reply_survives_when_worker_is_killed() {
         seq: 1,
     })
     .await;
-    let nack = WorkerMsg::Nack {
-        lease: lease(1),
-        reason: "its worker was restarted".to_owned(),
-        unaccounted: 1,
-        is_outage: false,
-        edited_file: None,
-        small_context: None,
-        needed_api: None,
-    };
-    assert_eq!(side.receive().await, Some(nack));
+    let abandoned = WorkerMsg::Abandoned { lease: lease(1) };
+    assert_eq!(side.receive().await, Some(abandoned));
 
     // The next attempt resumes from that reply, so only the coder is called.
     let WorkerMsg::Session { event, .. } = reply else {

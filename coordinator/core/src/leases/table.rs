@@ -51,6 +51,8 @@ pub(crate) struct Lease {
     /// When the job last made progress.
     pub(crate) advanced_ms: u64,
     pub(crate) progress: LeaseProgress,
+    /// The link that has delivered the latest new answer.
+    pub(crate) answered_on: Option<LinkId>,
     /// How strongly the job was suspected of crashing workers when the lease was granted.
     suspicion: PoisonSuspicion,
 }
@@ -70,6 +72,7 @@ impl Lease {
             replica: None,
             advanced_ms: now_ms,
             progress: LeaseProgress::Granted,
+            answered_on: None,
             suspicion,
         }
     }
@@ -176,6 +179,13 @@ impl LeaseTable {
     pub(crate) fn note_advance(&mut self, id: LeaseId, now_ms: u64) {
         if let Some(lease) = self.leases.get_mut(&id) {
             lease.advanced_ms = now_ms;
+        }
+    }
+
+    /// Records that `link` has delivered an answer that was not stored yet.
+    pub(crate) fn note_answer(&mut self, id: LeaseId, link: LinkId) {
+        if let Some(lease) = self.leases.get_mut(&id) {
+            lease.answered_on = Some(link);
         }
     }
 

@@ -4,7 +4,7 @@
 
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::link::CoordMsg;
-use roundhouse_proto::{Failure, FailureClass, JobId, LeaseId, Role, RunId, WorkerId};
+use roundhouse_proto::{Failure, FailureClass, JobId, JobKind, LeaseId, Role, RunId, WorkerId};
 use strum::VariantArray;
 
 use crate::clock::EventTime;
@@ -235,6 +235,41 @@ impl Coordinator {
 
         self.update_readiness_of(id.run, id.problem);
         self.report_drained(id.run, effects);
+    }
+
+    /// Takes back a job that a restarted worker has found in its outbox, and counts the calls that the restart may have cut.
+    pub(crate) fn job_abandoned(
+        &mut self,
+        now: EventTime,
+        link: LinkId,
+        lease: LeaseId,
+        effects: &mut Effects,
+    ) {
+        let Some(id) = self.job_under(link, lease) else {
+            effects.send(link, CoordMsg::Forget { lease });
+            return;
+        };
+
+        // An answer that was new on this link has come from the outbox, so the previous process never got its
+        // acknowledgement. Without that, a session starts only the calls that it has announced.
+        let has_answer_from_outbox = self
+            .leases
+            .get(lease)
+            .is_some_and(|held| held.answered_on == Some(link));
+        if let Some(run) = self.runs.get(&id.run)
+            && id.kind == JobKind::Generate
+            && run.pays_for_calls()
+        {
+            let cut_calls = if has_answer_from_outbox {
+                run.announced_calls(&id)
+            } else {
+                run.calls_in_flight_max(&id)
+            };
+            self.count_unaccounted(&id, cut_calls);
+        }
+
+        let attempt = AttemptEnd::Returned(AttemptEnd::Restarted.reason());
+        self.take_back(now, lease, attempt, effects);
     }
 
     /// Sends `Forget` for an invalid lease. The worker must confirm that it has stopped all work for that lease.

@@ -83,6 +83,7 @@ impl Coordinator {
         let replica = self.leases.get(lease).and_then(|lease| lease.replica);
         let caller = match event {
             SessionEvent::Said { paid_by, .. } => {
+                self.leases.note_answer(lease, link);
                 if let Some(replica) = replica
                     && paid_by.is_none()
                 {

@@ -93,6 +93,37 @@ fn restarting_a_worker_leaves_its_call_unaccounted() {
     assert_eq!(unaccounted(&bench), (1, 1));
 }
 
+/// Restarts the worker of a session whose outbox has the first answer, which `stored` may have too.
+fn restarted_after(stored: &[SessionEvent]) -> TestBench {
+    let mut bench = TestBench::asking(&paid(1, |_| {}), 1);
+    bench.sessions(1, lease(1), 1, stored);
+    bench.on(lost(1));
+
+    bench.on(joined(2, next_process(local(1, 1))));
+    bench.on(inventory(2, &[running(generate(1), lease(1))]));
+    bench.on(session(
+        2,
+        generate(1),
+        lease(1),
+        1,
+        answer(1, 0, Some(usage(1, 1)), 0),
+    ));
+    bench.on(abandoned(2, lease(1)));
+    bench
+}
+
+#[test]
+fn answer_from_the_outbox_is_not_also_unaccounted() {
+    let bench = restarted_after(&[]);
+    assert_eq!((unaccounted(&bench), bench.view().call_count), ((0, 0), 1));
+}
+
+#[test]
+fn call_may_have_followed_an_answer_that_the_outbox_repeats() {
+    let bench = restarted_after(&[answer(1, 0, Some(usage(1, 1)), 0)]);
+    assert_eq!((unaccounted(&bench), bench.view().call_count), ((1, 1), 1));
+}
+
 #[test]
 fn session_awaiting_report_has_no_unaccounted_call() {
     let tests_of_round_0 = [answer(1, 0, Some(usage(1, 1)), 0), test_request(1, 0)];

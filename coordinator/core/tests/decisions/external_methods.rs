@@ -5,7 +5,7 @@ use std::sync::Arc;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::views::status::{PauseCause, RunState, StallReason};
 use roundhouse_core::{CoordinatorTimeouts, Event};
-use roundhouse_proto::link::{Hello, WorkerMsg};
+use roundhouse_proto::link::Hello;
 use roundhouse_proto::{
     Digest, ExternalMethod, FailureClass, JobId, MethodCrash, MethodEnding, MethodId, Payload, Role,
     SessionEvent, Usage,
@@ -93,20 +93,10 @@ fn crash_counts_every_parallel_call() {
 
 #[test]
 fn restarted_worker_counts_every_parallel_call() {
-    for (reported_n, counted_n) in [(0, 0), (1, 3)] {
-        let events = [SessionEvent::CallsInFlight { n: 4 }, reply()];
-        let mut bench = started_with(CoordinatorTimeouts::without_grace(), &events);
-        let mut event = given_back(1, lease(1), "its worker was restarted");
-        if let Event::Received {
-            msg: WorkerMsg::Nack { unaccounted, .. },
-            ..
-        } = &mut event
-        {
-            *unaccounted = reported_n;
-        }
-        bench.on(event);
-        assert_eq!(unaccounted(&bench), counted_n);
-    }
+    let events = [SessionEvent::CallsInFlight { n: 4 }, reply()];
+    let mut bench = started_with(CoordinatorTimeouts::without_grace(), &events);
+    bench.on(abandoned(1, lease(1)));
+    assert_eq!(unaccounted(&bench), 3);
 }
 
 #[test]

@@ -377,6 +377,13 @@ pub(crate) fn given_back(link: u64, lease: LeaseId, reason: &str) -> Event {
     }
 }
 
+pub(crate) fn abandoned(link: u64, lease: LeaseId) -> Event {
+    Event::Received {
+        link: LinkId(link),
+        msg: WorkerMsg::Abandoned { lease },
+    }
+}
+
 /// A generation worker that offers the endpoint `local`.
 pub(crate) fn local(n: u8, slots: u32) -> Box<Hello> {
     hello_offering(n, slots, &[("local", None)])

@@ -76,6 +76,7 @@ oneof! {
         edited_file: optional(reason),
         small_context,
     }) => { WorkerMsg::Nack { lease, reason, unaccounted, is_outage: outage, needed_api, edited_file, small_context } },
+    Abandoned(Abandoned { lease: required }),
     Dropped(Dropped { lease: required }),
     Goodbye(Goodbye { reason: reason }),
 }

@@ -623,6 +623,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
             small_context: Some(4_096),
             needed_api: Some(crate::ApiFormat::Responses),
         },
+        WorkerMsg::Abandoned { lease },
         WorkerMsg::Dropped { lease },
         WorkerMsg::CallWanted {
             lease,

@@ -192,16 +192,8 @@ async fn restarted_worker_resends_messages_then_returns_job() {
         seq: 1,
     })
     .await;
-    let nack = WorkerMsg::Nack {
-        lease: lease(1),
-        reason: "its worker was restarted".to_owned(),
-        unaccounted: 1,
-        is_outage: false,
-        edited_file: None,
-        small_context: None,
-        needed_api: None,
-    };
-    assert_eq!(side.receive().await, Some(nack));
+    let abandoned = WorkerMsg::Abandoned { lease: lease(1) };
+    assert_eq!(side.receive().await, Some(abandoned));
     side.send(CoordMsg::Forget { lease: lease(1) }).await;
     assert_eq!(side.receive().await, Some(WorkerMsg::Dropped { lease: lease(1) }));
 }
@@ -336,7 +328,7 @@ async fn finishing_worker_awaits_acks_for_recovered_messages() {
     }
     assert!(matches!(
         last,
-        Some(WorkerMsg::Goodbye { .. } | WorkerMsg::Nack { .. })
+        Some(WorkerMsg::Goodbye { .. } | WorkerMsg::Abandoned { .. })
     ));
     drop(side);
     assert!(done(bench.running_link).await.is_ok());

@@ -32,19 +32,19 @@ impl Run {
     /// the session might have started its next call. An external method can call the model at any time, but announces
     /// parallel calls.
     pub(crate) fn calls_in_flight_max(&self, session: &JobId) -> u32 {
-        let events: &[SessionEvent] = match self.problem(session.problem) {
-            Some((_, problem)) => &problem.events,
-            None => &[],
-        };
-
-        let is_finished = matches!(events.last(), Some(SessionEvent::Finished(_)));
+        let is_finished = matches!(self.events_of(session).last(), Some(SessionEvent::Finished(_)));
         let is_built_in = self.spec.session.external.is_none();
         if is_finished || (is_built_in && self.waits_for_tests(session)) {
             return 0;
         }
 
+        self.announced_calls(session).max(1)
+    }
+
+    /// Returns how many of the parallel calls that a session has announced are still unanswered.
+    pub(crate) fn announced_calls(&self, session: &JobId) -> u32 {
         let mut announced: u32 = 0;
-        for event in events {
+        for event in self.events_of(session) {
             match event {
                 SessionEvent::CallsInFlight { n } => announced = *n,
                 SessionEvent::MethodEnded(ending) if ending.interrupted_log.is_none() => announced = 0,
@@ -57,6 +57,13 @@ impl Run {
             }
         }
 
-        announced.max(1)
+        announced
+    }
+
+    fn events_of(&self, session: &JobId) -> &[SessionEvent] {
+        match self.problem(session.problem) {
+            Some((_, problem)) => &problem.events,
+            None => &[],
+        }
     }
 }
