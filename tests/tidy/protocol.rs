@@ -14,7 +14,7 @@ const PROTOCOLS: [(u64, &str); 2] = [
     ),
     (
         7,
-        "3bbbef33e938cb5ad424dc7da5605304ffd977aff1063a2735925195e839dce9",
+        "3aae4fdd3961849a4f347ead650a294016d23bce67fb365d9bc46ddc2f09f254",
     ),
 ];
 
