@@ -28,6 +28,8 @@ pub enum Remark {
     LoweredForMethod { tokens: u64 },
     /// The run has raised its limit to `tokens`. The answer with this remark is set aside, and its call is made again.
     RaisedLimit { tokens: u64 },
+    /// Like [`Self::RaisedLimit`], but the answer that was cut off had no reasoning.
+    RaisedForLongAnswer { tokens: u64 },
     /// The answer has more tokens than its limit allows.
     ExceededLimit,
     /// The request had `max_completion_tokens` beside `max_tokens`.
@@ -79,8 +81,13 @@ impl Remark {
         Self::Other(FreeText { text: text.into() })
     }
 
-    /// Whether this is [`Self::RaisedLimit`].
+    /// Whether the answer with this remark is set aside, because its call is made again with a higher limit.
     pub fn is_raised_limit(&self) -> bool {
+        matches!(self, Self::RaisedLimit { .. } | Self::RaisedForLongAnswer { .. })
+    }
+
+    /// Whether this is [`Self::RaisedLimit`].
+    pub fn is_raised_for_reasoning(&self) -> bool {
         matches!(self, Self::RaisedLimit { .. })
     }
 
@@ -136,6 +143,12 @@ impl Display for Remark {
             Self::RaisedLimit { tokens } => write!(
                 f,
                 "the model's reasoning was cut off, so that call is repeated, and its calls now get up to {} tokens; to \
+                 choose the limit yourself, use `--max-tokens`",
+                thousands(*tokens)
+            ),
+            Self::RaisedForLongAnswer { tokens } => write!(
+                f,
+                "a long answer was cut off, so that call is repeated, and the model's calls now get up to {} tokens; to \
                  choose the limit yourself, use `--max-tokens`",
                 thousands(*tokens)
             ),

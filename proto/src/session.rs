@@ -307,6 +307,10 @@ pub struct SessionSettings {
     /// and under the rule of releases up to 0.7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reasoning_max_tokens: Option<u32>,
+    /// The limit for a long answer without reasoning, if the run has chosen it: see [`Self::long_answer_limit`]. `None` if the
+    /// user has, and under the rule of releases up to 0.9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub long_answer_max_tokens: Option<u32>,
     /// Set if the model is a base model, which completes a text instead of answering chat messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completion: Option<Completion>,
@@ -347,6 +351,7 @@ impl SessionSettings {
             preamble: String::new(),
             repeat_rules: RepeatRules::DefaultLimit,
             reasoning_max_tokens: None,
+            long_answer_max_tokens: None,
             completion: None,
             extraction: ExtractionRule::Usual,
             extraction_version: ExtractionVersion::CURRENT,

@@ -1,15 +1,20 @@
-//! The token limit of a model that reasons, in a run for which the user has chosen none.
+//! The token limit of a chat model, in a run for which the user has chosen none.
 //!
 //! A plain run starts low. Once a model's reasoning is cut off, the worker repeats that call with
-//! [`SessionSettings::reasoning_max_tokens`], and the model's further calls start there. A comparison never asks twice, so it
-//! checks the model first, and gives both sides one fixed limit.
+//! [`SessionSettings::reasoning_max_tokens`], and the model's further calls start there. It does the same with
+//! [`SessionSettings::long_answer_limit`] for a long answer without reasoning, unless that answer repeats itself.
+//!
+//! A comparison never asks twice, so it checks the model first, and gives both sides one fixed limit.
 
 use serde_json::{Map, Value};
 
-use crate::{REASONING_MAX_TOKENS, Remark, RepeatRules, SessionEvent, SessionSettings};
+use crate::{GenerationMethod, REASONING_MAX_TOKENS, Remark, RepeatRules, SessionEvent, SessionSettings};
 
 /// The limit that a new run gives to a model that reasons. Runs store it, so it can change.
 pub const LONG_REASONING_MAX_TOKENS: u32 = 131_072;
+
+/// The limit that a new run gives to a model that writes long answers without reasoning. Runs store it, so it can change.
+pub const LONG_ANSWER_MAX_TOKENS: u32 = 32_768;
 
 /// The names that the APIs have for the limit.
 const PARAMETER_NAMES: [&str; 3] = ["max_tokens", "max_completion_tokens", "max_output_tokens"];
@@ -21,6 +26,19 @@ impl SessionSettings {
             RepeatRules::DefaultLimit => self.reasoning_max_tokens,
             RepeatRules::FixedLimit | RepeatRules::Doubling => None,
         }
+    }
+
+    /// Returns the limit to which a plain run raises the calls of a model that writes long answers without reasoning.
+    ///
+    /// That concerns the methods with one call, and external methods. The other built-in methods repeat a cut-off call
+    /// by their own rule.
+    pub fn long_answer_limit(&self) -> Option<u32> {
+        let never_repeats = matches!(
+            self.method,
+            GenerationMethod::Direct | GenerationMethod::ChainOfThought
+        );
+        let applies = never_repeats && self.repeat_rules == RepeatRules::DefaultLimit;
+        self.long_answer_max_tokens.filter(|_| applies)
     }
 
     /// Returns the run's own limit for reasoning, if it exceeds what releases up to 0.7 allowed without being asked.
@@ -51,6 +69,11 @@ impl SessionEvent {
             Remark::SpoiledByContext { tokens } => Some(*tokens),
             _ => None,
         })
+    }
+
+    /// Whether this answer has raised the limit to [`SessionSettings::reasoning_max_tokens`].
+    pub fn has_raised_limit_for_reasoning(&self) -> bool {
+        matches!(self, Self::Said { remarks, .. } if remarks.iter().any(Remark::is_raised_for_reasoning))
     }
 
     /// Returns the output tokens of this answer, if it has exceeded its limit.

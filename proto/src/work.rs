@@ -95,6 +95,8 @@ pub struct GenerateWork {
     pub pauses_for_context: bool,
     /// The largest context that each of the run's models has outgrown, in tokens. Its calls need a larger one.
     pub outgrown_contexts: BTreeMap<String, u64>,
+    /// The models whose calls start at [`SessionSettings::long_answer_limit`], unless they are among `raised_models`.
+    pub long_answer_models: Vec<String>,
     /// The events from earlier attempts, oldest first.
     pub resume: Vec<SessionEvent>,
     /// The test reports of rounds from earlier attempts, each as (round, program digest, encoded report).

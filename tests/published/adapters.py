@@ -158,7 +158,7 @@ def lm_eval_command(arguments, server):
     return [
         *["lm-eval", "run", "--tasks=roundhouse", f"--include_path={tasks}", "--log_samples", "--output_path=out"],
         *["--model=local-chat-completions", f"--model_args=model=replay,base_url={server.url}/chat/completions"],
-        *["--apply_chat_template", "--metadata", json.dumps({"roundhouse": arguments})],
+        *["--apply_chat_template", "--metadata", json.dumps({"roundhouse": {"max_tokens": 1024, **arguments}})],
     ]
 
 

@@ -1,5 +1,6 @@
 //! Tests of the token limit that a model gets if the user gives none.
 
+mod long_answers;
 mod unusual_servers;
 
 use std::fs;

@@ -318,6 +318,7 @@ impl JobResources {
             run: job.run,
             findings: &self.reasoning,
             raised_models: Mutex::new(work.raised_models.iter().cloned().collect()),
+            long_answer_models: Mutex::new(work.long_answer_models.iter().cloned().collect()),
         };
 
         let session_result = match &task.settings.external {

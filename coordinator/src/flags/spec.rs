@@ -236,8 +236,9 @@ pub struct SpecArgs {
     pub top_p: Option<OrNone>,
     /// Maximum tokens per answer, including reasoning [default: 4096]
     ///
-    /// Without this flag, a model gets 131072 once its reasoning has used up the default. Both sides of a comparison get
-    /// 131072 if the model reasons, and otherwise 32768. A base model gets the benchmark's limit, if it has one.
+    /// Without this flag, a model gets 131072 once its reasoning has used up the default, and 32768 once a long answer has.
+    /// Both sides of a comparison get 131072 if the model reasons, and otherwise 32768. A base model gets the benchmark's
+    /// limit, if it has one.
     #[arg(
         long,
         value_name = "N",

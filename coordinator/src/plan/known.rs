@@ -13,7 +13,7 @@ use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use super::KnownMethod;
 use super::older_releases::protocol::{self, EarlierSettings};
 use super::older_releases::questions::PackageQuestions;
-use super::token_limit::LimitRule;
+use super::token_limit::{LimitRule, LongAnswerRule};
 use crate::request::RunPurpose;
 use crate::request::variant_data::VariantData;
 use crate::spec::former_judging::FormerJudging;
@@ -39,6 +39,8 @@ pub struct KnownRun {
     pub former_judging: Option<FormerJudging>,
     /// How its token limit is chosen.
     pub limit_rule: LimitRule,
+    /// Whether a long answer raises that limit.
+    pub long_answer_rule: LongAnswerRule,
     /// What it asks of its problems, if they are contest packages.
     pub packages: Option<PackageQuestions>,
     /// The runs from which it takes samples.
@@ -176,6 +178,7 @@ impl KnownRun {
                 .then_some(spec.session.extraction_version),
             former_judging: FormerJudging::from_spec(spec),
             limit_rule: LimitRule::from_spec(spec),
+            long_answer_rule: LongAnswerRule::from_spec(spec),
             packages: PackageQuestions::from_spec(spec),
             sources: spec.sources().cloned().collect(),
             started: spec.started,

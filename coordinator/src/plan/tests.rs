@@ -354,6 +354,33 @@ fn larger_run_under_a_name_keeps_its_extraction() {
 }
 
 #[test]
+fn stored_runs_keep_cutting_off_long_answers() {
+    use InheritanceScope::{Experiment, Name, SameRun};
+
+    let older = paid_run(|spec| spec.session.method = GenerationMethod::Direct);
+    let mut smaller = older.clone();
+    smaller.problems.truncate(1);
+
+    let mut repeated = older.clone();
+    repeated.session.long_answer_max_tokens = Some(32_768);
+    let mut unrelated = repeated.clone();
+    unrelated.session.sampling.temperature = Some(0.123);
+
+    let limit_beside = |spec: &RunSpec, stored: &RunSpec, scope| {
+        fitted(spec.clone(), &[stored], scope).session.long_answer_limit()
+    };
+    assert_eq!(limit_beside(&repeated, &older, SameRun), None);
+    assert_eq!(limit_beside(&repeated, &smaller, Name), None);
+    assert_eq!(limit_beside(&unrelated, &older, Experiment), None);
+    assert_eq!(limit_beside(&unrelated, &older, Name), Some(32_768));
+    assert_eq!(limit_beside(&unrelated, &repeated, Experiment), Some(32_768));
+
+    // Samples under the two rules never mix.
+    assert_eq!(outcome(&older, &repeated, None), "same");
+    assert_eq!(outcome(&smaller, &repeated, None), "asked");
+}
+
+#[test]
 fn first_related_run_decides_the_judging() {
     use ComparatorOrigin::{Benchmark, OlderRelease};
     use InheritanceScope::{Experiment, Name, SameRun};

@@ -62,6 +62,32 @@ impl LimitRule {
     }
 }
 
+/// What a run does with a long answer that has no reasoning, and is cut off at the default limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LongAnswerRule {
+    /// It raises the limit, unless its method has a rule of its own.
+    Raised,
+    /// It has the rule of a release up to 0.9, and keeps the limit.
+    Former,
+    /// Its limit is fixed, or it calls no chat model.
+    Irrelevant,
+}
+
+impl LongAnswerRule {
+    pub(super) fn from_spec(spec: &RunSpec) -> Self {
+        let session = &spec.session;
+        let calls_chat_model = spec.model_at != ModelAt::Offline && session.completion.is_none();
+
+        if !calls_chat_model || session.repeat_rules == RepeatRules::FixedLimit {
+            Self::Irrelevant
+        } else if session.long_answer_max_tokens.is_some() {
+            Self::Raised
+        } else {
+            Self::Former
+        }
+    }
+}
+
 /// What the check of a comparison's models has shown.
 pub enum ReasoningCheck {
     /// This one reasons.

@@ -162,7 +162,7 @@ pub fn calls(settings: &SessionSettings, problems: usize, samples: u32) -> Strin
 
     let mut text = fill(words.calls, &[&all, &problems, &samples]);
     if settings.completion.is_none() && settings.repeat_rules == RepeatRules::DefaultLimit {
-        text += words.calls_repeated_for_reasoning;
+        text += words.calls_repeated_if_cut_off;
     }
     text
 }

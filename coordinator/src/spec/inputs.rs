@@ -290,6 +290,7 @@ impl RunInputs {
             choices.call_rules.neutral_sampling = false;
             choices.call_rules.prefill = None;
         } else {
+            presets::allow_long_answers(&mut choices);
             presets::allow_long_reasoning(&mut choices, options);
         }
         choices

@@ -6,7 +6,7 @@
 mod checks;
 
 use roundhouse_dataset::benchmark::protocol::{BenchmarkProtocol, SAMPLES_TEMPERATURE};
-use roundhouse_proto::token_limit::LONG_REASONING_MAX_TOKENS;
+use roundhouse_proto::token_limit::{LONG_ANSWER_MAX_TOKENS, LONG_REASONING_MAX_TOKENS};
 use roundhouse_proto::{
     ApiFormat, Completion, GenerationMethod, REASONING_MAX_TOKENS, RepeatRules, Sampling, SessionSettings,
     TesterMode,
@@ -149,6 +149,13 @@ fn begin_with_highest_limit(settings: &mut SessionSettings) {
     if settings.repeat_rules == RepeatRules::DefaultLimit && settings.completion.is_none() {
         settings.repeat_rules = RepeatRules::FixedLimit;
         settings.sampling.max_tokens = settings.sampling.max_tokens.max(REASONING_MAX_TOKENS);
+    }
+}
+
+/// Makes room for long answers in the `settings` of a plain run that calls a chat model, unless its limit is given.
+pub(super) fn allow_long_answers(settings: &mut SessionSettings) {
+    if settings.repeat_rules == RepeatRules::DefaultLimit && settings.completion.is_none() {
+        settings.long_answer_max_tokens = Some(LONG_ANSWER_MAX_TOKENS);
     }
 }
 

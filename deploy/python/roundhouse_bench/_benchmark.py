@@ -75,7 +75,7 @@ class Benchmark(ServiceClient):
     Attributes:
         ids: The ids of the problems.
         samples: The option `samples`, which is 1 by default.
-        sampling: The `temperature`, `top_p` and `max_tokens` that a run would send.
+        sampling: The `temperature` and `top_p` that a run would send, and the option `max_tokens` if it is given.
         notes: What a run prints before it starts, such as its departures from the protocol.
     """
 

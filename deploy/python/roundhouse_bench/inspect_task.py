@@ -70,7 +70,7 @@ class VerdictScorer:
             if not _has_earlier_reply(state):
                 raise InfrastructureError(
                     f"the model server refused the prompt: {output.completion}\n"
-                    "hint: lower `--max-tokens`, or give the model a larger context"
+                    "hint: give the model a larger context, or lower `--max-tokens` if you have set it"
                 )
 
             reply = None

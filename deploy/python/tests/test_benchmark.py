@@ -49,6 +49,11 @@ def rows(tmp_path):
     return write(tmp_path, {"rows.jsonl": json.dumps(TWICE)}) / "rows.jsonl"
 
 
+def test_caller_gets_no_token_limit_of_ours(rows):
+    with Benchmark(rows) as benchmark:
+        assert benchmark.sampling == {"temperature": 0.0, "top_p": 0.95}
+
+
 def test_own_benchmark_has_its_protocol_and_warnings(tmp_path, capsys):
     right = fenced("def twice(n): return 2 * n")
     with Benchmark(write(tmp_path, OWN), top_p="none", max_tokens=99) as benchmark:

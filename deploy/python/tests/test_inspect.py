@@ -63,6 +63,7 @@ def test_epochs_have_verdicts_or_errors(tmp_path):
     metrics = {score["reducer"]: score["metrics"]["accuracy"]["value"] for score in log["results"]["scores"]}
     assert (metrics["pass_at_1"], metrics["pass_at_5"]) == pytest.approx((2 / 5, 1))
     assert log["plan"]["config"]["temperature"] == 0.8
+    assert log["plan"]["config"].get("max_tokens") is None
     assert "answers were cut off" in log["results"]["early_stopping"]["metadata"]["report"]
 
 

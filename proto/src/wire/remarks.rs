@@ -25,6 +25,7 @@ impl From<Remark> for v1::Remark {
             }
             Remark::LoweredForMethod { tokens } => Fact::LoweredForMethod(tokens),
             Remark::RaisedLimit { tokens } => Fact::RaisedLimit(tokens),
+            Remark::RaisedForLongAnswer { tokens } => Fact::RaisedForLongAnswer(tokens),
             Remark::ExceededLimit => Fact::ExceededLimit(true),
             Remark::SecondLimit => Fact::SecondLimit(true),
             Remark::OutgrownContext { tokens } => Fact::OutgrownContext(tokens),
@@ -67,6 +68,7 @@ impl TryFrom<v1::Remark> for Remark {
             }
             Fact::LoweredForMethod(tokens) => Self::LoweredForMethod { tokens },
             Fact::RaisedLimit(tokens) => Self::RaisedLimit { tokens },
+            Fact::RaisedForLongAnswer(tokens) => Self::RaisedForLongAnswer { tokens },
             Fact::ExceededLimit(_) => Self::ExceededLimit,
             Fact::SecondLimit(_) => Self::SecondLimit,
             Fact::OutgrownContext(tokens) => Self::OutgrownContext { tokens },

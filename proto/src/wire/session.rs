@@ -127,6 +127,7 @@ impl From<SessionSettings> for v1::SessionSettings {
             prefill: settings.call_rules.prefill.map(Into::into),
             has_gaps: settings.has_gaps,
             reasoning_max_tokens: settings.reasoning_max_tokens,
+            long_answer_max_tokens: settings.long_answer_max_tokens,
         }
     }
 }
@@ -182,6 +183,7 @@ impl TryFrom<v1::SessionSettings> for SessionSettings {
             },
             has_gaps: settings.has_gaps,
             reasoning_max_tokens: settings.reasoning_max_tokens,
+            long_answer_max_tokens: settings.long_answer_max_tokens,
         })
     }
 }

@@ -244,11 +244,14 @@ fn sent_digest(call: &ModelCall, settings: &SessionSettings) -> Digest {
     );
     let mut text = serde_json::to_vec(&sent).expect("texts and numbers are JSON");
 
-    // A limit that may yet be raised is neither of its two values.
+    // A limit that may yet be raised is none of its possible values.
     if let Some(range) = call.limit_range
         && call.sampling.max_tokens < range.high
     {
         text.extend(range.high.to_string().bytes());
+        if let Some(limit) = range.long_answer {
+            text.extend(format!(" {limit}").bytes());
+        }
     }
     Digest::compute(&text)
 }

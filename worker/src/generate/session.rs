@@ -188,8 +188,8 @@ pub struct GenerationSession {
     notes: Vec<Remark>,
     /// The number of reasoning tokens in the last response.
     reasoning_tokens: u64,
-    /// Whether the last response has raised the limit, so that the current call repeats it.
-    is_repeating: bool,
+    /// Whether the last response has raised the limit for reasoning, so that the current call repeats it.
+    repeats_reasoning: bool,
     /// How many of the oldest rounds the current call omits in order to fit the model's context. The count resets to 0
     /// for each call, so that a resumed session makes the same calls.
     pub(super) left_out: u32,
@@ -228,7 +228,7 @@ impl GenerationSession {
             public_passed: BTreeMap::new(),
             notes: Vec::new(),
             reasoning_tokens: 0,
-            is_repeating: false,
+            repeats_reasoning: false,
             left_out: 0,
             unaccounted: 0,
             state: SessionPhase::Calling(first, 0, CallAttempt::First),
@@ -305,7 +305,7 @@ impl GenerationSession {
             (_, reply.finish) = completion.cut(&reply.text, reply.finish);
         }
         let is_set_aside = reply.is_set_aside();
-        self.is_repeating = reply.has_raised_limit();
+        self.repeats_reasoning = reply.has_raised_limit_for_reasoning();
         let estimated_tokens = reply.estimated_tokens();
         let answer = self.without_thinking(&reply.text);
         let reasoning = reply.reasoning.or(answer.reasoning);

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::llm::checkpoint::CheckpointStamp;
 use crate::llm::reasoning::has_lacked_quota;
 use crate::llm::relayed::raw;
+use crate::llm::repetition::repeats_itself;
 use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
 
 /// Part of every cache key. With another value, all cached answers would be paid for again.
@@ -218,14 +219,22 @@ impl<M> CachingModel<'_, M> {
         Some(reply)
     }
 
-    /// Returns the cached answer to a call. Which of its two limits a call gets depends on the order of the samples, so
-    /// the answer may have had either.
+    /// Returns the cached answer to a call. Which of its limits a call gets depends on the order of the samples, so the
+    /// answer may have had any of them.
     async fn cached_reply(&self, call: &ModelCall) -> Option<ModelReply> {
         let Some(range) = call.limit_range else {
             return self.reuse(call, |_| true).await;
         };
         if let Some(reply) = self.reuse(&call.with_limit(range.high), |_| true).await {
             return Some(reply);
+        }
+
+        let is_high = call.sampling.max_tokens == range.high && range.has_limit_for_reasoning();
+        if let Some(limit) = range.long_answer {
+            let is_usable = |cached: &CachedAnswer| !is_high || cached.reply.finish != FinishReason::Length;
+            if let Some(reply) = self.reuse(&call.with_limit(limit), is_usable).await {
+                return Some(reply);
+            }
         }
 
         let low_call = call.with_limit(range.low);
@@ -241,10 +250,11 @@ impl<M> CachingModel<'_, M> {
             return None;
         }
         let is_low = call.raised_range().is_none();
-        self.reuse(&low_call, |cached| {
-            is_low || cached.reply.finish != FinishReason::Length
-        })
-        .await
+        let is_usable = |cached: &CachedAnswer| {
+            let is_whole = cached.reply.finish != FinishReason::Length;
+            is_low || is_whole || (!is_high && repeats_itself(&cached.reply.text))
+        };
+        self.reuse(&low_call, is_usable).await
     }
 
     /// Returns the answer for which release 0.7 has chosen its highest limit, at once or in a repeated call.

@@ -1,10 +1,10 @@
-//! Raises the token limit of a model that reasons, for built-in and external methods alike.
+//! Raises the token limit of a model that reasons or writes long answers, for built-in and external methods alike.
 //!
-//! [`roundhouse_proto::token_limit`] has the rule. An answer that raises the limit comes back with
-//! [`Remark::RaisedLimit`]. Its session stores it, since it is paid for, and then makes the same call again.
+//! [`roundhouse_proto::token_limit`] has the rule. An answer that raises the limit comes back with [`Remark::RaisedLimit`]
+//! or [`Remark::RaisedForLongAnswer`]. Its session stores it, since it is paid for, and then makes the same call again.
 //!
 //! A worker checks whether the model reasons only if a cut-off answer has no sign of it, and remembers the result for the
-//! run. If the check fails, the cut-off answer counts, with a remark.
+//! run. If the check fails and no other rule raises the limit, the cut-off answer counts, with a remark.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use roundhouse_proto::{
 use tokio::sync::OnceCell;
 
 use crate::llm::remote::{RemoteModel, is_cut_off_by_account};
-use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
+use crate::llm::repetition::repeats_itself;
+use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply, estimate_tokens};
 
 /// The most pairs of a run and a model that a worker remembers.
 const FINDINGS_MAX: usize = 1_024;
@@ -29,12 +30,14 @@ const UNCHECKED: &str = "a cut-off answer is not requested again, because the ch
 /// The bytes of a token in a text with much code and arithmetic.
 const DENSE_BYTES_PER_TOKEN: usize = 3;
 
-/// The two limits of a call for which the run, and not the user, decides how long the model may reason.
+/// The limits of a call for which the run, and not the user, decides how long the answer may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LimitRange {
-    /// The limit for a model that does not reason.
+    /// The limit with which the run starts.
     pub low: u32,
-    /// The limit for one that does.
+    /// The limit for a model that writes long answers without reasoning, if the run raises that.
+    pub long_answer: Option<u32>,
+    /// The limit for a model that reasons. It equals `long_answer` if the reply is prefilled, and so cannot reason.
     pub high: u32,
     /// What release 0.7 would send for this call. Claude's thinking budget is a share of it, and an account's quota or
     /// credit lowers the limit no further.
@@ -46,6 +49,7 @@ impl LimitRange {
     pub(crate) fn new(low: u32, high: u32) -> Self {
         Self {
             low,
+            long_answer: None,
             high,
             former: low,
         }
@@ -53,16 +57,26 @@ impl LimitRange {
 
     /// Returns the range of a call that would have `max_tokens` by the run's own rules.
     pub(crate) fn for_default(settings: &SessionSettings, max_tokens: u32) -> Option<Self> {
-        let high = settings.long_reasoning_limit()?;
-        Some(Self::new(max_tokens.min(REASONING_MAX_TOKENS), high))
+        let low = max_tokens.min(REASONING_MAX_TOKENS);
+        let long_answer = settings.long_answer_limit().filter(|limit| *limit > low);
+        let high = settings.long_reasoning_limit().or(long_answer)?;
+        Some(Self {
+            long_answer,
+            ..Self::new(low, high)
+        })
+    }
+
+    pub(super) fn has_limit_for_reasoning(self) -> bool {
+        self.long_answer != Some(self.high)
     }
 }
 
 impl ModelCall {
-    /// Returns the call's range, if the call has the higher of its limits.
+    /// Returns the call's range, if the call has one of its higher limits.
     pub(crate) fn raised_range(&self) -> Option<LimitRange> {
+        let limit = self.sampling.max_tokens;
         self.limit_range
-            .filter(|range| self.sampling.max_tokens == range.high)
+            .filter(|range| limit == range.high || Some(limit) == range.long_answer)
     }
 
     /// Returns the same call with another limit.
@@ -77,6 +91,28 @@ impl ModelReply {
     /// Whether this answer has made the run raise its limit.
     pub(crate) fn has_raised_limit(&self) -> bool {
         self.remarks.iter().any(Remark::is_raised_limit)
+    }
+
+    /// Whether the repeat of its call gets the limit for a model that reasons.
+    pub(crate) fn has_raised_limit_for_reasoning(&self) -> bool {
+        self.remarks.iter().any(Remark::is_raised_for_reasoning)
+    }
+
+    /// Whether `limit`, and no lower one, has cut this answer off. A server may have lowered the limit, and a cached answer
+    /// may have had a higher one.
+    fn is_cut_off_at(&self, limit: u32) -> bool {
+        let had_limit = sent_limit(&self.parameters).is_none_or(|sent| sent == u64::from(limit));
+        self.finish == FinishReason::Length && had_limit
+    }
+
+    /// Whether more than `limit` tokens could complete this answer without reasoning. They cannot if it is a loop, or if it
+    /// has ended long before that limit, at one of the server's own.
+    fn needs_more_than(&self, limit: u32) -> bool {
+        let tokens = self
+            .usage
+            .map_or(estimate_tokens(self.text.len()), |usage| usage.output);
+        let has_used_limit = self.is_cut_off_at(limit) && tokens > u64::from(limit / 2);
+        has_used_limit && !self.shows_reasoning() && !repeats_itself(&self.text)
     }
 
     /// Estimates the output of a whole answer that has reasoning but no usage. A budget would otherwise count its limit.
@@ -142,6 +178,8 @@ pub(crate) struct RaisingModel<'a, M> {
     pub(crate) findings: &'a ReasoningFindings,
     /// The models whose calls start high.
     pub(crate) raised_models: Mutex<BTreeSet<String>>,
+    /// The models whose calls start at the limit for long answers, unless they start high.
+    pub(crate) long_answer_models: Mutex<BTreeSet<String>>,
 }
 
 impl<M: LanguageModel> LanguageModel for RaisingModel<'_, M> {
@@ -151,20 +189,35 @@ impl<M: LanguageModel> LanguageModel for RaisingModel<'_, M> {
         };
 
         let starts_high = self.starts_high(server, call, range);
-        let limit = if starts_high { range.high } else { range.low };
+        let has_long_answers = self.long_answer_models.lock().contains(&call.model);
+        let limit = match range.long_answer {
+            _ if starts_high => range.high,
+            Some(limit) if has_long_answers => limit,
+            Some(_) | None => range.low,
+        };
         let mut reply = self.model.call(&call.with_limit(limit)).await?;
 
-        let needs_repeat = if starts_high {
-            has_lacked_quota(call, &reply)
+        let needs_high_limit = if starts_high {
+            Some(has_lacked_quota(call, &reply))
+        } else if range.has_limit_for_reasoning() {
+            self.is_cut_off_reasoning(server, call, limit, &reply).await
         } else {
-            self.is_cut_off_reasoning(server, call, &mut reply).await
+            Some(false)
         };
-        if needs_repeat {
+
+        if needs_high_limit == Some(true) {
             self.raised_models.lock().insert(call.model.clone());
-            let remark = Remark::RaisedLimit {
-                tokens: range.high.into(),
-            };
-            reply.remarks.insert(0, remark);
+            let tokens = range.high.into();
+            reply.remarks.insert(0, Remark::RaisedLimit { tokens });
+        } else if let Some(longer_limit) = range.long_answer
+            && longer_limit > limit
+            && reply.needs_more_than(limit)
+        {
+            self.long_answer_models.lock().insert(call.model.clone());
+            let tokens = longer_limit.into();
+            reply.remarks.insert(0, Remark::RaisedForLongAnswer { tokens });
+        } else if needs_high_limit.is_none() {
+            reply.remarks.push(Remark::other(UNCHECKED));
         }
         Ok(reply)
     }
@@ -182,22 +235,20 @@ impl<M> RaisingModel<'_, M> {
         !must_start_low && self.raised_models.lock().contains(&call.model)
     }
 
-    /// Whether a model that reasons has used up the low limit of `call`.
+    /// Whether a model that reasons has used up the `limit` that `call` had. Returns `None` if the check for reasoning fails.
     async fn is_cut_off_reasoning(
         &self,
         server: &RemoteModel,
         call: &ModelCall,
-        reply: &mut ModelReply,
-    ) -> bool {
+        limit: u32,
+        reply: &ModelReply,
+    ) -> Option<bool> {
         if reply.shows_reasoning() {
             self.findings.note_reasoning(self.run, &call.model);
         }
 
-        // A server that has lowered this limit allows no higher one, and a cached answer may have had a higher one.
-        let low = u64::from(call.sampling.max_tokens);
-        let had_low_limit = sent_limit(&reply.parameters).is_none_or(|sent| sent == low);
-        if reply.finish != FinishReason::Length || !had_low_limit {
-            return false;
+        if !reply.is_cut_off_at(limit) {
+            return Some(false);
         }
 
         // Without a reasoning parser, only the end of the reasoning has a mark, so a cut-off answer looks like a loop.
@@ -212,10 +263,11 @@ impl<M> RaisingModel<'_, M> {
 
         // Another answer may have shown reasoning meanwhile.
         let reasons = self.findings.finding(self.run, &call.model).get() == Some(&Some(true));
-        if !reasons && checked.is_none() {
-            reply.remarks.push(Remark::other(UNCHECKED));
+        if reasons {
+            Some(true)
+        } else {
+            checked.map(|_| false)
         }
-        reasons
     }
 }
 

@@ -343,6 +343,7 @@ pub(crate) fn session(seq: u64, endpoint: Option<&str>) -> JobGrant {
             raised_models: Vec::new(),
             pauses_for_context: false,
             outgrown_contexts: BTreeMap::new(),
+            long_answer_models: Vec::new(),
             has_driver: false,
             has_statement_rule: false,
             parts: None,

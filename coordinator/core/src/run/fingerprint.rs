@@ -14,7 +14,12 @@ use super::RunSpec;
 
 /// The parts that a run keeps from the release that began it. A repeated command finds its run in spite
 /// of them, but answers are judged into a new run only if these parts match too.
-const KEPT_PARTS: [&str; 3] = ["extraction-version", "repeat-rules", "reasoning-limit"];
+const KEPT_PARTS: [&str; 4] = [
+    "extraction-version",
+    "repeat-rules",
+    "reasoning-limit",
+    "long-answer-limit",
+];
 /// A longer value is replaced by its SHA-256.
 const VALUE_BYTES_MAX: usize = 60;
 

@@ -489,6 +489,7 @@ pub(crate) fn session_work(spec: &RunSpec, problem: u32) -> GenerateWork {
         raised_models: Vec::new(),
         pauses_for_context: false,
         outgrown_contexts: BTreeMap::new(),
+        long_answer_models: Vec::new(),
         has_driver: false,
         has_statement_rule: false,
         parts: None,

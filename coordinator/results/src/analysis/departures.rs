@@ -24,7 +24,7 @@ pub(super) fn list(run: &RunSummary, requests: &RequestSummary) -> Option<Vec<Pr
         record_left_out(&mut departures, "top-p", session.sampling.top_p);
     }
 
-    if session.raised_limit().is_some() {
+    if session.raised_limit().is_some() || session.long_answer_limit().is_some() {
         record_raised_limit(&mut departures, requests, session.sampling.max_tokens);
     }
 

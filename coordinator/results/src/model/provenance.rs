@@ -94,6 +94,9 @@ pub(crate) struct Provenance {
     /// The limit to which the run raises the calls of a model that reasons.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) reasoning_max_tokens: Option<u32>,
+    /// The limit to which the run raises the calls of a model that writes long answers without reasoning.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) long_answer_max_tokens: Option<u32>,
     /// Extra fields added to each request.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) model_options: String,
@@ -215,6 +218,7 @@ impl Provenance {
             call_rules: session.call_rules.clone(),
             repeat_rules: session.repeat_rules,
             reasoning_max_tokens: session.raised_limit(),
+            long_answer_max_tokens: session.long_answer_limit(),
             max_rounds: session.max_rounds,
             tester: session.tester.to_string(),
             final_program: session.final_choice.to_string(),

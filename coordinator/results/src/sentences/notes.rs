@@ -19,7 +19,7 @@ words! {
         other_model_hint "如果这不是别名, 请加载正确的模型, 或更正 `--model`" "unless that is an alias, load the right model or correct `--model`",
         no_price "没有 `{}` 的价格; 其成本按每百万 token {} 估算" "no price for `{}`; its cost is estimated at {} per million tokens",
         calls "本次运行会调用模型 {} 次 ({} 道题 × {} 个样本)" "the run makes {} call{s} ({} problem{s} × {} sample{s})",
-        calls_repeated_for_reasoning ", 如果推理用完了 token, 该调用会重发一次" ", and repeats a call once if reasoning uses up its tokens",
+        calls_repeated_if_cut_off ", 如果回答用完了 token, 该调用会重发一次" ", and repeats a call once if it uses up its tokens",
         calls_in_rounds "本次运行最多调用模型 {} 次 ({} 道题 × {} 个样本 × {} 次); 如果回答不可用, 该调用会重发一次" "the run makes at most {} call{s} ({} problem{s} × {} sample{s} × {} call{s}), and repeats a call once if its answer is unusable",
         calls_of_method "本次运行最多调用模型 {} 次 ({} 道题 × {} 个样本 × `--method-calls {}`)" "the run makes at most {} call{s} ({} problem{s} × {} sample{s} × `--method-calls {}`)",
         more_workers "生成时大部分时间都在等待网络; 要同时生成更多样本, 请使用 `--workers N`" "generation mostly waits for the network; to generate more samples at once, use `--workers N`",
@@ -57,6 +57,10 @@ fn chinese_remark(remark: &Remark) -> Option<String> {
     Some(match remark {
         Remark::RaisedLimit { tokens } => format!(
             "模型的推理被截断, 因此该调用已重发, 之后的调用最多可用 {} 个 token; 要自己设定上限, 请使用 `--max-tokens`",
+            thousands(*tokens)
+        ),
+        Remark::RaisedForLongAnswer { tokens } => format!(
+            "有较长的回答被截断, 因此该调用已重发, 之后的调用最多可用 {} 个 token; 要自己设定上限, 请使用 `--max-tokens`",
             thousands(*tokens)
         ),
         Remark::ExceededLimit => {

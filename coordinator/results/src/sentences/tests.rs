@@ -143,6 +143,7 @@ fn common_notices_are_translated() {
         Notice::BudgetHoldsCalls,
         Notice::LossesRepeated { count: 1 },
         Notice::Remark(Remark::RaisedLimit { tokens: 131_072 }),
+        Notice::Remark(Remark::RaisedForLongAnswer { tokens: 32_768 }),
         Notice::Remark(Remark::AnsweringModel {
             asked: "a".to_owned(),
             reported: "b".to_owned(),

@@ -46,6 +46,7 @@ fn grant(seq: u64, resume: Vec<SessionEvent>) -> JobGrant {
             raised_models: Vec::new(),
             pauses_for_context: false,
             outgrown_contexts: BTreeMap::new(),
+            long_answer_models: Vec::new(),
             has_driver: false,
             has_statement_rule: false,
             parts: None,

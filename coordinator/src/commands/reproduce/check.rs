@@ -154,9 +154,8 @@ fn must_match(part: &str, source: &ProgramSource, recorded: &RunFingerprints) ->
         // A fleet's run does not record the environment.
         "environment" => recorded.part(part).is_some_and(|id| id != "null"),
         // Given programs are already extracted and patched, and `stored-answers` compares them.
-        "extraction" | "extraction-version" | "patch" | "prompts" | "repeat-rules" | "reasoning-limit" => {
-            !matches!(source, ProgramSource::Given(_))
-        }
+        "extraction" | "extraction-version" | "patch" | "prompts" | "repeat-rules" | "reasoning-limit"
+        | "long-answer-limit" => !matches!(source, ProgramSource::Given(_)),
         _ => true,
     }
 }

@@ -44,6 +44,7 @@ impl DefaultsChoice {
             spec.session.sampling = session.sampling;
             spec.session.repeat_rules = session.repeat_rules;
             spec.session.reasoning_max_tokens = session.reasoning_max_tokens;
+            spec.session.long_answer_max_tokens = session.long_answer_max_tokens;
             spec.session.call_rules = session.call_rules;
             spec
         };

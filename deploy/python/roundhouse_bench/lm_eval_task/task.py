@@ -36,6 +36,11 @@ class BenchmarkTask(ConfigurableTask):
                 "the harness cannot leave out the temperature, and would send 0\n"
                 'hint: add the model\'s default to the metadata, such as `"temperature": 1`'
             )
+        if "max_tokens" not in sampling:
+            raise InvalidRequestError(
+                "the harness needs a token limit, and an answer that it cuts off counts as wrong\n"
+                'hint: add one that suits the model to the metadata, such as `"max_tokens": 32768`'
+            )
 
         sampling["max_gen_toks"] = sampling.pop("max_tokens")
         defaults = {

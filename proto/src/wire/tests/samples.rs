@@ -246,6 +246,7 @@ pub(super) fn remarks() -> Vec<Remark> {
         },
         Remark::LoweredForMethod { tokens: 3 },
         Remark::RaisedLimit { tokens: 4 },
+        Remark::RaisedForLongAnswer { tokens: 4 },
         Remark::ExceededLimit,
         Remark::SecondLimit,
         Remark::OutgrownContext { tokens: 5 },
@@ -383,6 +384,7 @@ pub(super) fn generate() -> GenerateWork {
         raised_models: vec!["m".to_owned()],
         pauses_for_context: true,
         outgrown_contexts: [("m".to_owned(), 4_096)].into(),
+        long_answer_models: vec!["n".to_owned()],
         has_driver: true,
         has_statement_rule: true,
         parts: Some(Box::new(crate::ProblemParts {
@@ -454,6 +456,7 @@ pub(super) fn works() -> Vec<Work> {
                 stop: vec!["\nclass".to_owned()],
             }),
             has_gaps: true,
+            long_answer_max_tokens: Some(2),
             call_rules: crate::CallRules {
                 neutral_sampling: true,
                 prefill: Some(crate::Prefill {

@@ -68,7 +68,7 @@ impl GenerationSession {
     /// Returns the limits of the current call, which has `max_tokens` unless the model reasons.
     pub(super) fn limit_range(&self, max_tokens: u32) -> Option<LimitRange> {
         let mut range = LimitRange::for_default(&self.task.settings, max_tokens)?;
-        if self.is_repeating {
+        if self.repeats_reasoning {
             range.former = REASONING_MAX_TOKENS;
         }
         Some(range)

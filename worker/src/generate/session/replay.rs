@@ -214,7 +214,7 @@ impl GenerationSession {
             return Err(differs(ReplayFault::OtherPrompt(key.to_string())));
         }
 
-        self.is_repeating = event.has_raised_limit();
+        self.repeats_reasoning = event.has_raised_limit_for_reasoning();
         if event.is_set_aside() {
             return Ok(());
         }

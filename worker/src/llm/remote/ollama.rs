@@ -56,7 +56,12 @@ impl RemoteModel {
         if let Some(range) = call.limit_range
             && (is_about_to_rise || call.raised_range().is_some())
         {
-            let tokens = range.high.into();
+            let limit = if is_about_to_rise {
+                range.high
+            } else {
+                call.sampling.max_tokens
+            };
+            let tokens = limit.into();
             reply.remarks.push(Remark::SmallContext { tokens });
         }
     }

@@ -132,6 +132,8 @@ impl RunFingerprints {
             repeat_rules,
             // A comparison has the value in `max_tokens`, and a plain run in `raised_limit`.
             reasoning_max_tokens: _,
+            // `long_answer_limit` has the value wherever it affects a call.
+            long_answer_max_tokens: _,
             completion,
             extraction,
             extraction_version,
@@ -161,6 +163,9 @@ impl RunFingerprints {
         asked.add("repeat-rules", repeat_rules);
         if let Some(limit) = session.raised_limit() {
             asked.add("reasoning-limit", limit);
+        }
+        if let Some(limit) = session.long_answer_limit() {
+            asked.add("long-answer-limit", limit);
         }
 
         asked.add("neutral-sampling", neutral_sampling);

@@ -32,10 +32,12 @@ pub(crate) struct RunCallTotals {
     pub(super) uncounted_answers: u32,
     /// The number of failed tries that preceded a response. They have no token count, but may have been billed.
     pub(super) broken_tries: u32,
-    /// The models whose limit an answer has raised, even a copied one.
+    /// The models whose limit an answer has raised for reasoning, even a copied one.
     pub(super) raised_models: BTreeSet<String>,
     /// The largest context that an answer of each model has outgrown, even a copied one.
     pub(super) outgrown_contexts: BTreeMap<String, u64>,
+    /// The models whose limit a long answer without reasoning has raised, even a copied one.
+    pub(super) long_answer_models: BTreeSet<String>,
     /// The models of which an answer has exceeded its limit, even a copied one.
     pub(super) unbounded_models: BTreeSet<String>,
     remarks: BTreeSet<Remark>,
@@ -78,8 +80,10 @@ impl RunCallTotals {
             return self.new_remarks(spec.session.remarks_of(event));
         };
         let model = spec.session.model_of(*speaker);
-        if event.has_raised_limit() {
+        if event.has_raised_limit_for_reasoning() {
             self.raised_models.insert(model.to_owned());
+        } else if event.has_raised_limit() {
+            self.long_answer_models.insert(model.to_owned());
         }
         if let Some(tokens) = event.spoiling_context() {
             let largest = self.outgrown_contexts.entry(model.to_owned()).or_default();
@@ -106,11 +110,11 @@ impl RunCallTotals {
         } else {
             // An empty answer that was cut off spent its tokens on hidden reasoning.
             let is_empty = reasoning.is_none() && matches!(reply, Payload::Inline(text) if text.is_empty());
+            let may_have_raised_limit =
+                spec.session.long_reasoning_limit().is_some() || spec.session.long_answer_limit().is_some();
             let output = if is_empty && *finish != FinishReason::Length {
                 0
-            } else if spec.session.long_reasoning_limit().is_some()
-                && let Some(limit) = sent_limit(parameters)
-            {
+            } else if may_have_raised_limit && let Some(limit) = sent_limit(parameters) {
                 estimated_tokens.map_or(limit, |tokens| limit.min(tokens.into()))
             } else {
                 spec.session.sampling.max_tokens.into()

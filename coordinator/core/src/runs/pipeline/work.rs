@@ -51,6 +51,7 @@ impl RunSpec {
             raised_models: Vec::new(),
             pauses_for_context: self.pauses_for_context,
             outgrown_contexts: BTreeMap::new(),
+            long_answer_models: Vec::new(),
             earlier_replies: None,
             source: None,
             file_records: Vec::new(),
@@ -94,6 +95,7 @@ impl Run {
             file_records: self.edits.records(),
             raised_models: self.calls.raised_models.iter().cloned().collect(),
             outgrown_contexts: self.calls.outgrown_contexts.clone(),
+            long_answer_models: self.calls.long_answer_models.iter().cloned().collect(),
             earlier_replies: version.and_then(|version| version.earlier_replies.get(&id.problem).copied()),
             ..self.spec.session_work(spec)
         })

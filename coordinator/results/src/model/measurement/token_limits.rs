@@ -30,7 +30,7 @@ pub(super) struct TokenLimits {
 
 impl TokenLimits {
     pub(super) fn from_run(run: &Provenance) -> Self {
-        // The settings `repeat-rules` and `reasoning-limit` stand for the higher limits that a run chooses itself.
+        // The settings `repeat-rules`, `reasoning-limit` and `long-answer-limit` stand for the limits that a run raises itself.
         let has_raised_limit = run.typed_remarks.iter().any(Remark::is_raised_limit);
         let ceiling = if run.external_method.is_none() || has_raised_limit {
             run.sampling.max_tokens.into()

@@ -23,6 +23,7 @@ use roundhouse_proto::{
 use roundhouse_results::analysis::failures::SampleFailure;
 use roundhouse_results::sentences::EN;
 use roundhouse_server::driver::stamp;
+use roundhouse_text::or_none::OrNone;
 use roundhouse_worker::generate::prompts::PromptTemplates;
 use roundhouse_worker::generate::{GenerationSession, SessionStep, SessionTask};
 use roundhouse_worker::llm::{CallKind, ModelReply};
@@ -30,6 +31,8 @@ use roundhouse_worker::service::{AnsweredProblem, ServedBenchmark, verdict_keys}
 use serde_json::{Value, json};
 
 use self::record::ResultRecord;
+use crate::messages::list::MessageList;
+use crate::spec::announcement;
 use crate::spec::build::RunDraft;
 
 /// The specification and the blobs of the run, and its results so far.
@@ -37,6 +40,8 @@ pub(super) struct HostedRun {
     /// It has only the first sample of each problem.
     spec: RunSpec,
     samples: u32,
+    /// The token limit that the user has given. The caller cannot raise a limit as a run does, so it gets none of ours.
+    token_limit: Option<u32>,
     forgeable: BTreeSet<u32>,
     digest: Digest,
     blobs: BlobSpool,
@@ -51,9 +56,17 @@ impl HostedRun {
         let forgeable = draft.survey.forgeable.clone();
         let (mut spec, blobs) = draft.build_spec(stamp())?;
         spec.problems.retain(|problem| problem.sample == 0);
+
+        let is_limit_given = spec.session.repeat_rules == RepeatRules::FixedLimit;
+        let token_limit = is_limit_given.then_some(spec.session.sampling.max_tokens);
+        if !is_limit_given {
+            record_missing_limit(&mut spec);
+        }
+
         // The caller cannot be asked to repeat a call with more tokens.
         spec.session.repeat_rules = RepeatRules::FixedLimit;
         spec.session.reasoning_max_tokens = None;
+        spec.session.long_answer_max_tokens = None;
 
         let templates = compile_templates(&spec, &blobs)?;
         let identity = serde_json::to_vec(&(&spec.problems, &spec.session, &spec.evaluation, &spec.prompts))?;
@@ -61,12 +74,18 @@ impl HostedRun {
         Ok(Self {
             spec,
             samples,
+            token_limit,
             forgeable,
             digest: Digest::compute(&identity),
             blobs,
             templates,
             results: Mutex::default(),
         })
+    }
+
+    /// Notes what a run prints about its problems and its protocol before it starts.
+    pub(super) fn announce(&self, messages: &mut MessageList) {
+        announcement::announce(&self.spec.data_set, messages);
     }
 
     fn problem(&self, index: usize) -> anyhow::Result<&ProblemSpec> {
@@ -124,11 +143,14 @@ impl ServedBenchmark for HostedRun {
             .map(|problem| problem.source_id.as_str())
             .collect();
 
+        let mut sampling = json!(self.spec.session.sampling);
+        sampling["max_tokens"] = json!(self.token_limit);
+
         json!({
             "digest": self.digest,
             "ids": ids,
             "samples": self.samples,
-            "sampling": self.spec.session.sampling,
+            "sampling": sampling,
         })
     }
 
@@ -229,6 +251,14 @@ impl ServedBenchmark for HostedRun {
 
     fn report(&self) -> String {
         self.results.lock().report(&self.spec)
+    }
+}
+
+/// Makes the departure from a protocol's token limit say that the caller gets no limit.
+fn record_missing_limit(spec: &mut RunSpec) {
+    let mut departures = spec.data_set.benchmark.departures.iter_mut().flatten();
+    if let Some(departure) = departures.find(|departure| departure.setting == "max-tokens") {
+        departure.run = OrNone(None).to_string();
     }
 }
 

@@ -42,7 +42,7 @@ use crate::execute::local::stored::{directory, file_history, method_file};
 use crate::messages::note_language;
 use crate::plan::older_releases::wording;
 use crate::plan::reasons;
-use crate::plan::token_limit::LimitRule;
+use crate::plan::token_limit::{LimitRule, LongAnswerRule};
 use crate::request::{AnswerSource, Stages};
 use crate::spec::build::{RunDraft, store_single_run};
 use crate::spec::environment;
@@ -438,6 +438,11 @@ impl<'a> NewRun<'a> {
             && matches!(part.run.limit_rule, LimitRule::Former | LimitRule::Fixed(_))
         {
             spec.session.reasoning_max_tokens = None;
+        }
+        if let Some(part) = self.run.part
+            && part.run.long_answer_rule == LongAnswerRule::Former
+        {
+            spec.session.long_answer_max_tokens = None;
         }
         self.run.check_planned(&spec)?;
         if spec.session.external.is_some() {

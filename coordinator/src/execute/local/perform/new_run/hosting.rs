@@ -10,7 +10,6 @@ use roundhouse_judge::SandboxPool;
 use roundhouse_judge::isolation::IsolationDecision;
 use roundhouse_judge::language::{PythonInstallation, Toolchain};
 use roundhouse_proto::method_files::FileHistory;
-use roundhouse_server::driver::stamp;
 use roundhouse_server::earlier_replies::ReplySources;
 use roundhouse_worker::commands::judge::listen::{parent_ended, serve_benchmark};
 use roundhouse_worker::commands::{cores, io_runtime};
@@ -89,7 +88,6 @@ async fn prepare(run: LocalRun<'_>, parent: &ParentProcess) -> anyhow::Result<(H
     let draft = draft(run, &new.inputs, &problems)?;
     new.check_host(&python, &draft, layout.usual_packages(draft.language()))
         .await?;
-    printing(|messages| draft.announce(stamp(), messages));
 
     if layout.checks_references
         && !host.skip_references
@@ -103,7 +101,9 @@ async fn prepare(run: LocalRun<'_>, parent: &ParentProcess) -> anyhow::Result<(H
     }
 
     let pool = start_sandboxes(run, &python, &draft)?;
-    Ok((HostedRun::new(draft)?, pool))
+    let hosted = HostedRun::new(draft)?;
+    printing(|messages| hosted.announce(messages));
+    Ok((hosted, pool))
 }
 
 fn start_sandboxes(
