@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::processes::{interrupt, is_alive, kill_9, tree};
 use roundhouse_tests::{TestDir, coordinator, entries, json, printed_command, wait_until};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::evaluating::write_rows;
 
@@ -94,6 +94,11 @@ impl Gate {
 
 impl Experiment {
     fn start(settings: &str) -> Self {
+        Self::start_with_models(settings, &[json!({"id": "slow", "object": "model"})])
+    }
+
+    /// Starts the experiment against a server that lists these `models`.
+    fn start_with_models(settings: &str, models: &[Value]) -> Self {
         let place = TestDir::new();
         let row = |number: usize| {
             json!({
@@ -110,7 +115,7 @@ impl Experiment {
             move |request| gate.answer(request)
         });
         // Any other model is checked with a call.
-        server.set_models(&["slow"]);
+        server.set_model_entries(models);
 
         Self {
             child: Self::spawn(&place, &server, settings),
@@ -389,8 +394,11 @@ fn ctrl_c_keeps_the_answers_of_all_open_runs() {
 
 #[test]
 fn killed_run_knows_what_later_runs_have_spent() {
-    let experiment = Experiment::start(
+    // Only with a small context do several first calls fit into this budget.
+    let listed = |id| json!({"id": id, "root": id, "owned_by": "vllm", "max_model_len": 1_000});
+    let experiment = Experiment::start_with_models(
         "method = 'direct'; model = ['slow', 'wordy']; workers = 2; max-tokens = 100; budget-tokens = 5000",
+        &["slow", "wordy"].map(listed),
     );
     experiment.wait_for_slow_calls(1);
     experiment.wait_for_reports(1);

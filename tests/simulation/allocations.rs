@@ -363,6 +363,7 @@ impl Lab {
             speaker: Speaker::Coder,
             prompt_tokens: 0,
             max_tokens: 10,
+            context_tokens: None,
             has_begun: false,
         };
         self.send(link, WorkerMsg::CallWanted { lease, wanted });

@@ -353,6 +353,7 @@ impl Lab {
                         speaker: Speaker::Coder,
                         prompt_tokens: 0,
                         max_tokens: 10,
+                        context_tokens: Some(10),
                         has_begun: false,
                     };
                     replies.push(WorkerMsg::CallWanted { lease, wanted });

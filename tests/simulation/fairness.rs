@@ -209,6 +209,7 @@ impl Lab {
             speaker: Speaker::Coder,
             prompt_tokens: 1,
             max_tokens: roundhouse_proto::Sampling::default().max_tokens,
+            context_tokens: None,
             has_begun: false,
         };
         WorkerMsg::CallWanted { lease, wanted }

@@ -14,7 +14,7 @@ const PROTOCOLS: [(u64, &str); 2] = [
     ),
     (
         7,
-        "3aae4fdd3961849a4f347ead650a294016d23bce67fb365d9bc46ddc2f09f254",
+        "943525f3a2ebb13aa05e229f6c9b172e1650e6dd6d308c407f78f49d2bef34db",
     ),
 ];
 

@@ -317,6 +317,7 @@ impl Link {
     pub(crate) fn gate(self: &Arc<Self>, lease: LeaseId) -> FleetGate {
         let link = Arc::clone(self);
         FleetGate {
+            context_tokens: None,
             permits: Arc::clone(&self.calls),
             lease: Arc::new(move || link.table.lock().current(lease)),
         }

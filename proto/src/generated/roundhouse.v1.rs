@@ -2337,6 +2337,9 @@ pub struct CallWanted {
     /// The call's limit on the tokens of its answer.
     #[prost(uint32, tag = "6")]
     pub max_tokens: u32,
+    /// The size of the model's context, if the server reports it.
+    #[prost(uint64, optional, tag = "7")]
+    pub context_tokens: ::core::option::Option<u64>,
 }
 /// An attempt at a call has ended or has been abandoned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

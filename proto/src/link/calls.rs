@@ -19,6 +19,8 @@ pub struct CallWanted {
     pub prompt_tokens: u32,
     /// The call's limit on the tokens of its answer.
     pub max_tokens: u32,
+    /// The size of the model's context, if the server reports it.
+    pub context_tokens: Option<u64>,
     /// Whether the call has already started, using a permit granted on an earlier connection.
     pub has_begun: bool,
 }

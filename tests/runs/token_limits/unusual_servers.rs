@@ -171,6 +171,14 @@ fn baseline_reserves_by_the_answers_of_its_method() {
 }
 
 #[test]
+fn first_calls_keep_to_a_budget_although_their_limit_is_ignored() {
+    Bench::with_slots(16, dashscope, |bench| {
+        bench.command("--method direct --samples 6 --max-tokens 1000 --budget-tokens 20000");
+        assert_eq!(limits_sent(&bench.server), [1_000]);
+    });
+}
+
+#[test]
 #[ignore = "slow tier"]
 fn refused_second_limit_is_left_out() {
     let gateway = |request: &Request| {

@@ -93,6 +93,7 @@ impl CallPermits {
         self: &Arc<Self>,
         lease: LeaseId,
         model_call: &ModelCall,
+        context_tokens: Option<u64>,
     ) -> (FleetPass, oneshot::Receiver<CallTerms>) {
         let (permit_in, permit) = oneshot::channel();
         let (orders_in, orders) = mpsc::channel(1);
@@ -109,6 +110,7 @@ impl CallPermits {
                 speaker: model_call.speaker,
                 prompt_tokens: u32::try_from(model_call.prompt_tokens()).unwrap_or(u32::MAX),
                 max_tokens: model_call.sampling.max_tokens,
+                context_tokens,
                 has_begun: false,
             },
             permit: Some(permit_in),
@@ -238,6 +240,8 @@ pub(crate) struct FleetGate {
     pub(crate) permits: Arc<CallPermits>,
     /// Returns the current lease of the session.
     pub(crate) lease: Arc<dyn Fn() -> LeaseId + Send + Sync>,
+    /// The size of the model's context, if it is known.
+    pub(crate) context_tokens: Option<u64>,
 }
 
 /// The permit for a call that the coordinator has allowed.
@@ -306,7 +310,9 @@ impl CallGate for FleetGate {
     type CallPermit = FleetPass;
 
     async fn enter(&self, model_call: &ModelCall) -> Result<FleetPass, CallWithheld> {
-        let (mut pass, permit) = self.permits.request((self.lease)(), model_call);
+        let (mut pass, permit) = self
+            .permits
+            .request((self.lease)(), model_call, self.context_tokens);
         let terms = permit.await.map_err(|_| CallWithheld)?;
         pass.bounds_reasoning = terms.bounds_reasoning;
         tokio::time::sleep(Duration::from_millis(terms.after_ms)).await;
@@ -327,6 +333,7 @@ mod tests {
         FleetGate {
             permits: Arc::default(),
             lease: Arc::new(|| LEASE),
+            context_tokens: None,
         }
     }
 
@@ -388,7 +395,7 @@ mod tests {
     #[tokio::test]
     async fn answer_that_broke_without_a_link_is_reported_once() {
         let gate = gate();
-        let (pass, _permit) = gate.permits.request(LEASE, &model_call());
+        let (pass, _permit) = gate.permits.request(LEASE, &model_call(), None);
         let call = wanted(&gate, false);
         gate.permits.allow(call, after(0));
         let visibility = roundhouse_proto::link::OutputVisibility::Shown;

@@ -55,7 +55,10 @@ impl<'a> ConnectedModel<'a> {
     /// Returns the cached answer to `call`, or else a new one.
     async fn ask(&self, server: &'a RemoteModel, call: &ModelCall) -> Result<ModelReply, CallError> {
         let gate = SessionGate {
-            fleet: self.slots.link.gate(self.lease),
+            fleet: FleetGate {
+                context_tokens: server.context_tokens(&call.model).await,
+                ..self.slots.link.gate(self.lease)
+            },
             failed_tries: &self.failed_tries,
             has_ended: self.has_ended.clone(),
             is_finishing: self.slots.link.is_finishing(),

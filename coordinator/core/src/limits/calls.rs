@@ -82,6 +82,7 @@ impl Coordinator {
             speaker,
             prompt_tokens,
             max_tokens,
+            context_tokens,
             has_begun,
         } = wanted;
 
@@ -116,6 +117,7 @@ impl Coordinator {
             owner: run.record.owner.clone(),
             prompt_tokens: prompt_tokens.into(),
             answer_tokens_max: max_tokens.into(),
+            context_tokens,
         };
         if let Some(run) = self.runs.get_mut(&job.run) {
             run.open_calls.want(job, &request);
@@ -177,6 +179,7 @@ impl Coordinator {
             owner: check.owner,
             prompt_tokens: wanted.prompt_tokens.into(),
             answer_tokens_max: CHECK_ANSWER_TOKENS,
+            context_tokens: None,
         };
         self.limiter
             .request(now.monotonic_ms, address, limits, request, wanted.has_begun);

@@ -61,6 +61,8 @@ pub(crate) struct CallRequest {
     pub(crate) prompt_tokens: u64,
     /// The maximum number of tokens in the response.
     pub(crate) answer_tokens_max: u64,
+    /// The size of the model's context, if the server reports it.
+    pub(crate) context_tokens: Option<u64>,
 }
 
 /// The limits that apply to a call.

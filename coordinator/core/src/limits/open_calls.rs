@@ -48,10 +48,20 @@ struct OpenCall {
     began_ms: u64,
     step: Step,
     limit: u64,
+    context_tokens: Option<u64>,
     place: WavePlace,
     /// The estimated tokens of the prompt, and of the answer so far.
     usage: Usage,
     stage: CallStage,
+}
+
+/// What a call is expected to use, if its server keeps to the token limit as far as the run has seen.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ExpectedCall {
+    pub(super) speaker: Speaker,
+    pub(super) usage: Usage,
+    /// The size of the model's context, if the server reports it.
+    pub(super) context_tokens: Option<u64>,
 }
 
 impl OpenCall {
@@ -96,6 +106,7 @@ impl OpenCalls {
             began_ms: now_ms,
             step,
             limit: request.answer_tokens_max,
+            context_tokens: request.context_tokens,
             place: waves.begin(request.answer_tokens_max),
             usage: usage_of(request.prompt_tokens, 0),
             stage: CallStage::InProgress,
@@ -258,19 +269,23 @@ impl OpenCalls {
             .fold(LostCalls::default(), LostCalls::plus)
     }
 
-    /// Returns the usage to reserve for a call that has not begun.
-    pub(super) fn expected_usage(&self, request: &CallRequest) -> Usage {
+    /// Returns what is expected of a call that has not begun.
+    pub(super) fn expected_of(&self, request: &CallRequest) -> ExpectedCall {
         let limit = request.answer_tokens_max;
         let step = request
             .session
             .map(|session| self.next_step(session, request.speaker));
         let output = step.map_or(limit, |step| self.expected_tokens(step, limit));
-        usage_of(request.prompt_tokens, output)
+        ExpectedCall {
+            speaker: request.speaker,
+            usage: usage_of(request.prompt_tokens, output),
+            context_tokens: request.context_tokens,
+        }
     }
 
-    /// Returns the usage that is reserved for each call. `run_limit` is the token limit in the run's settings.
-    pub(super) fn reservations(&self, run_limit: u64) -> impl Iterator<Item = (Speaker, Usage)> {
-        let known = self.sessions.values().flatten().map(|call| {
+    /// Returns what is expected of each call that needs a reservation. `run_limit` is the token limit in the run's settings.
+    pub(super) fn expected_calls(&self, run_limit: u64) -> impl Iterator<Item = ExpectedCall> {
+        let known = self.sessions.values().flatten().filter_map(|call| {
             let usage = match call.stage {
                 CallStage::InProgress => {
                     let expected = self.expected_tokens(call.step, call.limit);
@@ -280,15 +295,23 @@ impl OpenCalls {
                     usage_of(call.usage.input, whole.max(expected))
                 }
                 CallStage::Ended { .. } => call.usage,
-                CallStage::Stored => Usage::NONE,
+                CallStage::Stored => return None,
             };
-            (call.step.speaker, usage)
+            Some(ExpectedCall {
+                speaker: call.step.speaker,
+                usage,
+                context_tokens: call.context_tokens,
+            })
         });
 
         let limit = self.highest_limit().max(run_limit);
         let assumed = self.unreported.keys().map(move |session| {
             let step = self.next_step(*session, Speaker::Coder);
-            (step.speaker, usage_of(0, self.expected_tokens(step, limit)))
+            ExpectedCall {
+                speaker: step.speaker,
+                usage: usage_of(0, self.expected_tokens(step, limit)),
+                context_tokens: None,
+            }
         });
         known.chain(assumed)
     }

@@ -2,20 +2,27 @@
 //!
 //! While some of a budget remains, one call may be open, and more if all their reservations fit into the rest. The other
 //! calls wait in the limiter, in order. They are refused once the budget is used up. No call is ever cut short.
+//!
+//! Some servers leave reasoning out of the token limit, and only an answer shows that. So a call reserves much more than its
+//! limit until the run has an answer of its model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::link::CallEnd;
-use roundhouse_proto::{JobId, JobKind, Notice, RunId, SessionEvent, Speaker, Usage, WorkerId};
+use roundhouse_proto::{JobId, JobKind, Notice, RunId, SessionEvent, WorkerId};
 
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Effects, ProgressEvent};
 use crate::limits::limiter::{CallId, CallRequest};
+use crate::limits::open_calls::ExpectedCall;
 use crate::limits::pricing::{RunBudget, Spending, cost_of};
 use crate::runs::pipeline::Run;
 use crate::runs::shared_budget::{BudgetKey, budget_key};
 use crate::views::waits::{CallWait, CallWaitCause};
+
+/// The least that a call reserves until its model has answered, unless the model's context is smaller.
+const FIRST_CALL_TOKENS: u64 = 131_072;
 
 impl Coordinator {
     /// Returns the mean output tokens of a run's answers at its current limit, once its first wave has ended.
@@ -154,18 +161,25 @@ impl Run {
     /// Returns what is reserved for the run's open calls.
     pub(crate) fn reserved(&self) -> Spending {
         self.open_calls
-            .reservations(self.spec.session.sampling.max_tokens.into())
-            .map(|(speaker, usage)| self.spending_for(speaker, usage))
+            .expected_calls(self.spec.session.sampling.max_tokens.into())
+            .map(|call| self.reservation_of(call))
             .fold(Spending::default(), Spending::plus)
     }
 
     /// Returns what a waiting call has to reserve.
     pub(crate) fn reservation_for(&self, request: &CallRequest) -> Spending {
-        self.spending_for(request.speaker, self.open_calls.expected_usage(request))
+        self.reservation_of(self.open_calls.expected_of(request))
     }
 
-    fn spending_for(&self, speaker: Speaker, usage: Usage) -> Spending {
-        let model = self.spec.session.model_of(speaker);
+    fn reservation_of(&self, call: ExpectedCall) -> Spending {
+        let model = self.spec.session.model_of(call.speaker);
+
+        let mut usage = call.usage;
+        if !self.has_answer_of(model) {
+            let tokens_min = FIRST_CALL_TOKENS.min(call.context_tokens.unwrap_or(u64::MAX));
+            usage.output = usage.output.max(tokens_min.saturating_sub(usage.input));
+        }
+
         Spending {
             tokens: usage.total(),
             cost: cost_of(&self.spec.calls.prices, model, usage, None),

@@ -690,6 +690,7 @@ pub(crate) fn call_request(link: u64, of: LeaseId, call: u64) -> Event {
                 speaker: Speaker::Coder,
                 prompt_tokens: 10,
                 max_tokens: roundhouse_proto::Sampling::default().max_tokens,
+                context_tokens: None,
                 has_begun: false,
             },
         },

@@ -60,6 +60,7 @@ fn wants(bench: &mut TestBench, of: LeaseId, call: u64) -> CoordMsg {
         speaker: speakers[call as usize % 2],
         prompt_tokens: 10,
         max_tokens: roundhouse_proto::Sampling::default().max_tokens,
+        context_tokens: None,
         has_begun: false,
     };
     let effects = bench.on(Event::Received {

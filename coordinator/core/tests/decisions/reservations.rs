@@ -27,6 +27,7 @@ fn coder_call(call: u64) -> CallWanted {
         speaker: Speaker::Coder,
         prompt_tokens: 0,
         max_tokens: LIMIT,
+        context_tokens: Some(LIMIT.into()),
         has_begun: false,
     }
 }
@@ -123,6 +124,43 @@ fn one_call_runs_while_budget_remains() {
 
     bench.expect_nothing(answered(2, 1));
     assert!(bench.on(stored(2, 1, 1)).commands.contains(&refused(1, 3)));
+}
+
+/// A call with a low limit, to a server that reports this context.
+fn wants_in_context(session: u64, speaker: Speaker, context_tokens: Option<u64>) -> Event {
+    let wanted = CallWanted {
+        speaker,
+        max_tokens: 4_096,
+        context_tokens,
+        ..coder_call(session)
+    };
+    request(1, lease(session), wanted)
+}
+
+#[test]
+fn first_calls_reserve_for_an_ignored_limit() {
+    for (context_tokens, allowed_count) in [(None, 2), (Some(1_000_000), 2), (Some(65_536), 4)] {
+        let mut bench = TestBench::asking(&with_budget(9, tokens(300_000)), 9);
+        let calls = (1..=9).map(|session| wants_in_context(session, Speaker::Coder, context_tokens));
+        assert_eq!(allowed_by(&mut bench, calls).len(), allowed_count);
+
+        // The server has kept to the limit, so all other calls fit.
+        assert_eq!(
+            allowed_by(&mut bench, first_answer(1, 900)).len(),
+            9 - allowed_count
+        );
+    }
+}
+
+#[test]
+fn answer_of_one_model_says_nothing_about_another() {
+    let mut spec = RunSpec::clone(&with_budget(4, tokens(200_000)));
+    spec.session.model_for.insert(Speaker::Tester, "other".to_owned());
+    let mut bench = TestBench::asking(&Arc::new(spec), 4);
+    allowed_by(&mut bench, first_calls(1).chain(first_answer(1, 900)));
+
+    let calls = (2..=4).map(|session| wants_in_context(session, Speaker::Tester, None));
+    assert_eq!(allowed_by(&mut bench, calls), [2]);
 }
 
 #[test]

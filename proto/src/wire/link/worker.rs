@@ -45,8 +45,14 @@ oneof! {
         speaker: choice(Speaker),
         prompt_tokens: number,
         max_tokens,
+        context_tokens,
         has_begun,
-    }) => { WorkerMsg::CallWanted { lease, wanted: CallWanted { call, speaker, prompt_tokens, max_tokens, has_begun } } },
+    }) => {
+        WorkerMsg::CallWanted {
+            lease,
+            wanted: CallWanted { call, speaker, prompt_tokens, max_tokens, context_tokens, has_begun },
+        }
+    },
     CallEnded(CallEnded {
         call,
         tokens,

@@ -635,6 +635,7 @@ pub(super) fn worker_msgs() -> Vec<WorkerMsg> {
                 speaker: Speaker::Tester,
                 prompt_tokens: 1_200,
                 max_tokens: 131_072,
+                context_tokens: Some(8_192),
                 has_begun: true,
             },
         },

@@ -38,6 +38,7 @@ fn wanted(of: u64, call: u64) -> CallRequest {
         owner: None,
         prompt_tokens: 100,
         answer_tokens_max: 100,
+        context_tokens: None,
     }
 }
 

@@ -32,6 +32,8 @@ pub(crate) struct RunCallTotals {
     pub(super) uncounted_answers: u32,
     /// The number of failed tries that preceded a response. They have no token count, but may have been billed.
     pub(super) broken_tries: u32,
+    /// The models that have answered one of the run's own calls.
+    answered_models: BTreeSet<String>,
     /// The models whose limit an answer has raised for reasoning, even a copied one.
     pub(super) raised_models: BTreeSet<String>,
     /// The largest context that an answer of each model has outgrown, even a copied one.
@@ -44,6 +46,11 @@ pub(crate) struct RunCallTotals {
 }
 
 impl Run {
+    /// Whether `model` has answered this run. A cached or copied answer says nothing about today's server.
+    pub(crate) fn has_answer_of(&self, model: &str) -> bool {
+        self.calls.answered_models.contains(model)
+    }
+
     /// Whether the requests of `speaker` need a second limit, because `max_tokens` has failed to bound the reasoning.
     pub(crate) fn bounds_reasoning(&self, speaker: Speaker) -> bool {
         let session = &self.spec.session;
@@ -97,6 +104,9 @@ impl RunCallTotals {
         }
 
         self.answer_count += 1;
+        if !reused {
+            self.answered_models.insert(model.to_owned());
+        }
         if !reused && !event.is_set_aside() {
             self.paid_answers += 1;
         }
