@@ -138,11 +138,61 @@ fn redrawn_answers_are_a_caveat() {
             ),
         );
         assert_has(
-            &ran.stderr,
+            &ran.stdout,
             "up to 100.0 points too high: 2 of 2 samples passed after an answer broke off",
         );
-        assert_has(&ran.stderr, "`-np 1`");
     }
+
+    let plain_run = "--problems p.jsonl --model m --method direct --limit 2 --sequential --lang en";
+    let ran = run(&place, &server, plain_run);
+    assert_has(&ran.stderr, "up to 100.0 points too high");
+    assert_has(&ran.stderr, "`-np 1`");
+}
+
+/// A model whose first answer to each problem breaks off after `broken_text`.
+fn breaking_once(broken_text: String) -> ModelServer {
+    let draws = AtomicUsize::new(0);
+    ModelServer::start(move |request| {
+        if !request.is_check() && draws.fetch_add(1, Ordering::SeqCst).is_multiple_of(2) {
+            let error = json!({"code": 500, "message": "Try again.", "type": "server_error"});
+            let reply = Reply::text(broken_text.clone());
+            return ScriptedResponse::ErrorInStream { reply, error };
+        }
+        program(RIGHT)
+    })
+}
+
+#[test]
+fn break_before_any_answer_would_end_is_no_caveat() {
+    if !has_sandbox() {
+        return;
+    }
+    let server = breaking_once("Let me".to_owned());
+
+    // The second run takes the samples of the first.
+    let place = with_problems();
+    for time_limit in ["5s", "6s"] {
+        let flags = "--problems p.jsonl --model m --method direct --limit 2 --sequential --lang en --name e";
+        let ran = run(&place, &server, &format!("{flags} --time-limit {time_limit}"));
+        assert_has(&ran.stdout, "(2/2)");
+        assert!(!ran.stdout.contains("points too high"), "{}", ran.stdout);
+    }
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn comparison_warns_of_redrawn_answers_once() {
+    if !has_sandbox() {
+        return;
+    }
+    let server = breaking_once("Let me see. ".repeat(50));
+
+    let flags = "--method chain-of-thought --limit 2 --sequential";
+    let comparison = COMPARISON.replace("--baseline-samples 6", "--baseline-samples 2");
+    let ran = run(&with_problems(), &server, &format!("{comparison} {flags}"));
+
+    let output = ran.stdout + &ran.stderr;
+    assert_eq!(output.matches("points too high").count(), 1, "{output}");
 }
 
 #[test]

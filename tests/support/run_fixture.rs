@@ -253,7 +253,7 @@ impl Fixture {
             attempts: 1,
             calls_unaccounted: 0,
             broken: roundhouse_core::record::LostCalls::default(),
-            has_break: false,
+            has_long_break: false,
             lost: Default::default(),
             test_runs: Vec::new(),
             rounds: Vec::new(),

@@ -76,7 +76,7 @@ impl ReplySources {
         })
     }
 
-    /// Returns, for each run that has any, the positions of the samples of `spec` for which an answer broke off there.
+    /// Returns, for each run that has any, the positions of the samples of `spec` for which a long answer broke off there.
     pub fn breaks_for(&self, spec: &RunSpec) -> BTreeMap<RunId, BTreeSet<u32>> {
         self.runs
             .iter()
@@ -90,7 +90,7 @@ impl ReplySource {
     fn broken_positions(&self, wanted: &RunSpec) -> BTreeSet<u32> {
         let samples = self.summary.spec.problems.iter().zip(&self.summary.problems);
         let broken: BTreeSet<_> = samples
-            .filter(|(_, result)| result.has_break)
+            .filter(|(_, result)| result.has_long_break)
             .map(|(problem, _)| (&problem.source_id, problem.sample))
             .collect();
 

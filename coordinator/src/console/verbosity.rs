@@ -113,6 +113,11 @@ pub fn begin_experiment() {
     });
 }
 
+/// Whether the command is an experiment, which ends with a table.
+pub(super) fn is_experiment() -> bool {
+    VERBOSITY.lock().experiment.is_some()
+}
+
 /// Whether the user follows an experiment on a terminal.
 pub fn is_on_screen() -> bool {
     VERBOSITY.lock().repeats().is_some()

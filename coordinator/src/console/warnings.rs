@@ -137,6 +137,11 @@ fn messages_of<'c>(
             continue;
         }
 
+        // An experiment's table has it.
+        if caveat.is_said_once() && verbosity::is_experiment() {
+            continue;
+        }
+
         let mut diagnostic = caveat.diagnostic(texts.language());
         // The records do not show how to get public tests.
         if caveat.kind == CaveatKind::UntestedRounds && caveat.hints.is_empty() {

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roundhouse_proto::{Digest, Failure, FailureClass, Payload, RunId, SessionEvent, SessionSettings};
+use roundhouse_proto::{
+    Digest, Failure, FailureClass, Payload, Remark, RunId, SessionEvent, SessionSettings,
+};
 use serde::{Deserialize, Serialize};
 
 use super::chat::ChatRequest;
@@ -64,11 +66,10 @@ impl EarlierReplies {
                 && reply.reply.spoiling_context().is_none()
                 && let Some((request, sent)) = identify(&exchange, &settings, session.sample)
             {
-                // The new request brings its own remarks.
-                reply
-                    .reply
-                    .remarks
-                    .retain(|remark| !request.remarks.contains(remark));
+                // The new request brings its own remarks, and the new run is told of the breaks that matter.
+                let is_kept =
+                    |remark: &Remark| !request.remarks.contains(remark) && *remark != Remark::Redrawn;
+                reply.reply.remarks.retain(is_kept);
                 arrivals.push(request.key);
                 calls.insert((request.key, exchange.occurrence), (sent, reply));
             }

@@ -44,12 +44,50 @@ pub struct PartialAnswers {
     /// The part of `broken` that was arriving when the last lease ended. Its worker may still deliver those answers.
     #[serde(skip_serializing_if = "is_default")]
     pub interrupted: LostCalls,
-    /// Whether an answer for the same sample broke off in one of the run's sources, whose budget counts it.
+    /// Whether an answer for the same sample broke off at an unknown length in one of the run's sources, whose budget
+    /// counts it.
     #[serde(skip_serializing_if = "is_default")]
     pub broke_in_source: bool,
+    /// How many of the `broken` answers have a known length, because their worker has seen and reported their end.
+    #[serde(skip_serializing_if = "is_default")]
+    pub measured_count: u32,
+    /// The tokens of the longest answer that broke off at a known length, here or in one of the run's sources.
+    #[serde(skip_serializing_if = "is_default")]
+    pub longest_measured_tokens: Option<u64>,
+}
+
+/// How far an answer had come when it broke off. An unknown length may exceed any other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum BreakLength {
+    Tokens(u64),
+    Unknown,
 }
 
 impl PartialAnswers {
+    /// Returns the length of the longest answer that broke off, here or in a source.
+    pub(crate) fn longest_break(&self) -> Option<BreakLength> {
+        if self.broke_in_source || self.broken.calls > self.measured_count {
+            return Some(BreakLength::Unknown);
+        }
+        self.longest_measured_tokens.map(BreakLength::Tokens)
+    }
+
+    /// Notes that the length of one of the `broken` answers is known.
+    pub(crate) fn note_measured(&mut self, tokens: u64) {
+        self.measured_count = self.measured_count.saturating_add(1);
+        self.longest_measured_tokens = self.longest_measured_tokens.max(Some(tokens));
+    }
+
+    /// Notes that an answer for the same sample broke off in a source.
+    pub(crate) fn note_break_in_source(&mut self, length: BreakLength) {
+        match length {
+            BreakLength::Tokens(tokens) => {
+                self.longest_measured_tokens = self.longest_measured_tokens.max(Some(tokens));
+            }
+            BreakLength::Unknown => self.broke_in_source = true,
+        }
+    }
+
     /// Counts the arriving answers as broken, and returns them.
     pub(crate) fn break_off(&mut self) -> LostCalls {
         let arriving = std::mem::take(&mut self.arriving);

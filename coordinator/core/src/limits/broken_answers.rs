@@ -3,6 +3,7 @@
 //! A worker estimates the tokens of an answer as it arrives. The estimate is stored with the session at intervals, so
 //! that most of it survives a crash of the worker and the coordinator together.
 
+use roundhouse_proto::link::{CallEnd, OutputVisibility};
 use roundhouse_proto::{JobId, Usage, is_default};
 
 use crate::coordinator::Coordinator;
@@ -26,7 +27,13 @@ impl Coordinator {
     }
 
     /// Charges an answer that its worker reports as broken. Existing reports are rewritten.
-    pub(super) fn answer_broke(&mut self, session: JobId, usage: Usage, effects: &mut Effects) {
+    pub(super) fn answer_broke(
+        &mut self,
+        session: JobId,
+        usage: Usage,
+        end: &CallEnd,
+        effects: &mut Effects,
+    ) {
         let Some(run) = self.runs.get_mut(&session.run) else {
             return;
         };
@@ -37,6 +44,13 @@ impl Coordinator {
         let partial = &mut job.history_mut().partial;
         partial.arriving = arriving;
         partial.broken = partial.broken.plus(LostCalls { calls: 1, usage });
+        // Without a stream of all its tokens, the worker has only guessed the length.
+        if end
+            .visibility
+            .is_some_and(|seen| seen != OutputVisibility::Hidden)
+        {
+            partial.note_measured(usage.output);
+        }
         effects.write(StoreWrite::Job(job.record()));
 
         self.recount_broken(&session);

@@ -82,7 +82,7 @@ impl Coordinator {
             .open_calls
             .end(now.monotonic_ms, session, call, end, session_count);
         if let Some(usage) = broken {
-            self.answer_broke(session, usage, effects);
+            self.answer_broke(session, usage, end, effects);
         }
     }
 

@@ -25,7 +25,7 @@ pub struct MethodVersion {
     /// The blob with the replies of earlier versions, by the position of each sample that has any.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub earlier_replies: BTreeMap<u32, Digest>,
-    /// For each run that gives replies, the positions of this run's samples for which an answer broke off there.
+    /// For each run that gives replies, the positions of this run's samples for which a long answer broke off there.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub earlier_breaks: BTreeMap<RunId, BTreeSet<u32>>,
     /// The files that the other runs of the output directory had written when this run began.

@@ -3,6 +3,7 @@
 //! [`results`] derives the run's results. Only [`crate::Coordinator`] modifies a run, and the run never stores or sends
 //! anything itself.
 
+mod breaks;
 mod calls;
 mod copies;
 mod estimate;

@@ -7,7 +7,7 @@ mod answerers;
 mod local;
 mod selection;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_proto::{CancelCause, RunId};
 
@@ -18,6 +18,7 @@ use self::selection::{Matches, Selection};
 use crate::clock::EventTime;
 use crate::coordinator::Coordinator;
 use crate::effects::{Effects, ProgressEvent};
+use crate::leases::history::BreakLength;
 use crate::record::StoreWrite;
 use crate::run::questions::RunQuestions;
 use crate::runs::pipeline::{IdleReason, ProblemState, Run};
@@ -296,7 +297,7 @@ impl Coordinator {
         now: EventTime,
         id: RunId,
         copies: Vec<StoreWrite>,
-        broken_samples: &[usize],
+        broken_samples: &BTreeMap<usize, BreakLength>,
         effects: &mut Effects,
     ) {
         let Some(run) = self.runs.get_mut(&id) else { return };

@@ -71,8 +71,9 @@ pub struct ProblemSummary {
     pub lost: LostCalls,
     /// An estimate for the calls whose answers broke off. Only the budget counts it.
     pub broken: LostCalls,
-    /// Whether an answer for the sample has broken off, in this run or in one of its sources.
-    pub has_break: bool,
+    /// Whether an answer for the sample has broken off, in this run or in one of its sources, so late that a shorter one
+    /// may have finished.
+    pub has_long_break: bool,
     /// The tests that the session has requested, earliest first.
     pub test_runs: Vec<TestRunSummary>,
     /// The result of each round, earliest first. Empty unless the run evaluates rounds.

@@ -155,7 +155,7 @@ fn copy_remembers_the_answers_that_broke_off_in_its_source() {
 
     for core in [&restarted(&bench), &bench.coordinator] {
         let samples = core.summary(copy()).expect("the run exists").problems;
-        let breaks: Vec<bool> = samples.iter().map(|sample| sample.has_break).collect();
+        let breaks: Vec<bool> = samples.iter().map(|sample| sample.has_long_break).collect();
         assert_eq!(breaks, [true, false]);
 
         let spent = |run| core.spent(run).expect("the run exists").tokens;

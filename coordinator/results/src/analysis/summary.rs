@@ -481,11 +481,10 @@ fn count_redrawn_passes(run: &RunSummary) -> usize {
     passed.filter(|problem| has_redrawn_answer(run, problem)).count()
 }
 
-/// A worker remarks on the answers that it has drawn again. Only the coordinator knows of those that `cancel` or a crash has
-/// dropped.
+/// Whether a long answer broke off, and the sample has got another. A session that has finished has outlived its breaks.
 fn has_redrawn_answer(run: &RunSummary, problem: &ProblemSummary) -> bool {
-    let has_outlived_break = problem.has_break && problem.generation.is_some();
-    has_outlived_break || remarks_of(run, problem).any(|remark| *remark == Remark::Redrawn)
+    let has_remark = remarks_of(run, problem).any(|remark| *remark == Remark::Redrawn);
+    problem.has_long_break && (problem.generation.is_some() || has_remark)
 }
 
 fn count_cut_off_answers(run: &RunSummary) -> usize {

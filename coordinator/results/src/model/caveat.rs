@@ -107,6 +107,11 @@ impl Caveat {
         format!("{:?}:{}", self.kind, self.subject)
     }
 
+    /// Whether a command names it once for all its runs. Answers break off because of a server or a network that the runs share.
+    pub fn is_said_once(&self) -> bool {
+        self.kind == CaveatKind::RedrawnAnswers
+    }
+
     /// Returns the names of the kinds in a list, each once.
     pub fn kinds<'c>(list: impl IntoIterator<Item = &'c Self>) -> Vec<&'static str> {
         let mut names: Vec<&str> = list.into_iter().map(|caveat| caveat.kind.into()).collect();

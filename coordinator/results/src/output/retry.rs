@@ -61,6 +61,15 @@ impl RunPair {
         }
     }
 
+    /// Leaves out the caveats that a table of the same runs says once for all, unless they qualify the outcome.
+    pub fn omit_caveats_of_table(&mut self) {
+        if let Some(comparison) = &mut self.against_sampling {
+            comparison
+                .caveats
+                .retain(|caveat| !caveat.is_said_once() || caveat.reservation.is_some());
+        }
+    }
+
     /// Names the method of `b`, or its directory if that name would not tell it from the others.
     pub(super) fn method_name(&self, all: &[Self]) -> String {
         let method = self.method_label();

@@ -193,6 +193,8 @@ fn fullest_history() -> LeaseHistory {
             arriving: estimate,
             interrupted: estimate,
             broke_in_source: true,
+            measured_count: u32::MAX,
+            longest_measured_tokens: Some(u64::MAX),
         },
         lost: LostCalls {
             calls: u32::MAX,

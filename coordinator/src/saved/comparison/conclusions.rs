@@ -44,8 +44,9 @@ pub(crate) struct ConcludedExperiment<'a> {
 }
 
 impl ConcludedExperiment<'_> {
-    /// Saves the conclusions about the runs that have results, and then prints them. `baselines` has the methods of each
-    /// baseline, as indices for `dir_of`. `terms_of` returns the command's terms for a baseline.
+    /// Saves the conclusions about the runs that have results, and then prints them below the table. `baselines` has the
+    /// methods of each baseline, as indices for `dir_of`.
+    /// `terms_of` returns the command's terms for a baseline.
     pub(crate) fn print(
         &self,
         baselines: &BTreeMap<usize, BTreeSet<usize>>,
@@ -62,12 +63,15 @@ impl ConcludedExperiment<'_> {
                 &self.tried,
                 |_| true,
             )?;
-            let Some(comparison) = reached else { continue };
+            let Some(mut comparison) = reached else { continue };
 
             if let Err(error) = self.save(&comparison) {
                 warning!("the conclusion is not saved: {error:#}");
             }
 
+            for pair in &mut comparison.pairs {
+                pair.omit_caveats_of_table();
+            }
             if baselines.len() > 1 {
                 text += &format!("\n{}\n", one_line(&comparison.subject, MESSAGE_CHARS_MAX));
             }

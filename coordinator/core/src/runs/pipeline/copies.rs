@@ -1,11 +1,13 @@
 //! Copies sessions from a run's sources into that run.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use roundhouse_proto::{JobId, JobKind};
 
 use super::{IdleReason, ProblemState, Run, RunClock};
 use crate::clock::EventTime;
+use crate::leases::history::BreakLength;
 use crate::record::{
     AnswerOrigin, JobOutcome, JobRecord, LeaseHistory, SessionRecord, StoreWrite, StoredState,
 };
@@ -65,7 +67,7 @@ impl Run {
     pub(crate) fn take_sessions(
         &mut self,
         copies: &[StoreWrite],
-        broken_samples: &[usize],
+        broken_samples: &BTreeMap<usize, BreakLength>,
         now: EventTime,
     ) -> Vec<JobRecord> {
         // The time spent waiting is part of the sources' time, which the records bring along.
@@ -100,9 +102,9 @@ impl Run {
         self.count_open();
 
         if !self.record.awaits_source {
-            for sample in broken_samples {
+            for (sample, length) in broken_samples {
                 let session = &mut self.problems[*sample].generate;
-                session.history_mut().partial.broke_in_source = true;
+                session.history_mut().partial.note_break_in_source(*length);
                 jobs.push(session.record());
             }
         }

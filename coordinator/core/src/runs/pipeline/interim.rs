@@ -43,7 +43,7 @@ impl Run {
     }
 
     pub(crate) fn first_samples(&self, known: &BTreeSet<usize>, settled_max: usize) -> FirstSamples {
-        let broken = self.broken_positions();
+        let broken = self.positions_of_long_breaks();
         let mut samples = FirstSamples {
             spec: Arc::clone(&self.spec),
             generated_count: 0,

@@ -180,12 +180,6 @@ impl ProblemState {
         MethodEnding::last_in(&self.events).is_some_and(|ending| ending.interrupted_log.is_some())
     }
 
-    /// Whether an answer for the sample has broken off, in this run or in one of its sources.
-    pub(crate) fn has_break(&self) -> bool {
-        let partial = self.generate.history().partial;
-        partial.broken.calls > 0 || partial.broke_in_source
-    }
-
     /// Whether the session has anything that is worth copying.
     pub(crate) fn has_answers(&self) -> bool {
         self.has_generated() || !self.callers.is_empty()

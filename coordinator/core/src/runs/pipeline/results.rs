@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roundhouse_proto::amounts::counted;
-use roundhouse_proto::{Audit, ProblemSpec, RunId, SessionEvent, Usage};
+use roundhouse_proto::{Audit, ProblemSpec, SessionEvent, Usage};
 
 use super::IdleReason;
 use super::Run;
@@ -425,33 +425,7 @@ impl Run {
         self.spec.problems.iter().zip(&self.problems).map(view).collect()
     }
 
-    /// Returns the positions of the samples for which an answer broke off, here or in a run whose answers this one has reused.
-    ///
-    /// A break in an earlier version of the method counts only if this run has reused any reply of that version. It has
-    /// then kept that version's short answers, and drawn the long ones again.
-    pub(crate) fn broken_positions(&self) -> BTreeSet<u32> {
-        let samples = self.spec.problems.iter().zip(&self.problems);
-        let mut broken: BTreeSet<u32> = samples
-            .filter(|(_, problem)| problem.has_break())
-            .map(|(spec, _)| spec.position)
-            .collect();
-
-        if let Some(version) = &self.spec.method_version {
-            for (run, positions) in &version.earlier_breaks {
-                if self.has_reply_of(*run) {
-                    broken.extend(positions);
-                }
-            }
-        }
-        broken
-    }
-
-    fn has_reply_of(&self, run: RunId) -> bool {
-        let mut events = self.problems.iter().flat_map(|problem| &problem.events);
-        events.any(|event| matches!(event, SessionEvent::Said { paid_by, .. } if *paid_by == Some(run)))
-    }
-
-    /// Summarises a sample. `broken` comes from [`Self::broken_positions`].
+    /// Summarises a sample. `broken` comes from [`Self::positions_of_long_breaks`].
     pub(super) fn problem_summary(
         &self,
         spec: &ProblemSpec,
@@ -470,7 +444,7 @@ impl Run {
             calls_unaccounted: problem.generate.calls_unaccounted,
             lost: problem.generate.history().lost,
             broken: problem.generate.history().partial.broken,
-            has_break: broken.contains(&spec.position),
+            has_long_break: broken.contains(&spec.position),
             test_runs: problem.test_runs(),
             rounds: self.round_summaries(spec, problem),
             examples: problem.examples(),
@@ -478,7 +452,7 @@ impl Run {
     }
 
     pub(crate) fn summary(&self) -> RunSummary {
-        let broken = self.broken_positions();
+        let broken = self.positions_of_long_breaks();
         let failed_errors = self.failed_error_positions();
         let problems: Vec<_> = self
             .spec

@@ -1,10 +1,12 @@
 //! Chooses the session that each sample of a new run takes from its sources. No verdict enters this choice.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use roundhouse_proto::amounts::counted;
 
 use super::Answerers;
+use crate::leases::history::BreakLength;
 use crate::run::questions::RunQuestions;
 use crate::runs::pipeline::{ProblemState, Run};
 
@@ -37,7 +39,8 @@ pub(crate) struct Selection {
     /// Says how many samples are asked although a source has them, and why.
     pub(super) asked_again: Option<String>,
     /// The indices of the samples for which an answer broke off in any source, whether or not its session is taken.
-    pub(super) broken_samples: Vec<usize>,
+    /// Each has the length of its longest break.
+    pub(super) broken_samples: BTreeMap<usize, BreakLength>,
 }
 
 impl SourceSession {
@@ -92,13 +95,13 @@ impl Matches {
         let mut first_change = None;
         let mut rejected_count: usize = 0;
 
-        let broken: Vec<_> = sources.iter().map(|run| run.broken_positions()).collect();
-        let has_break =
-            |session: &SourceSession| broken[session.source].contains(&session.position_in(sources));
+        let breaks: Vec<_> = sources.iter().map(|run| run.longest_breaks()).collect();
+        let break_of =
+            |session: &SourceSession| breaks[session.source].get(&session.position_in(sources)).copied();
 
         for (sample, sessions) in self.by_sample.iter().enumerate() {
-            if sessions.iter().any(has_break) {
-                selection.broken_samples.push(sample);
+            if let Some(length) = sessions.iter().filter_map(break_of).max() {
+                selection.broken_samples.insert(sample, length);
             }
 
             let mut fitting = Vec::new();

@@ -36,6 +36,18 @@ impl SamplingComparison {
         let of_sides = caveats_of_sides(sides, &own);
         self.caveats.extend(own);
         self.caveats.extend(of_sides);
+        self.name_redrawn_answers_once();
+    }
+
+    /// Keeps the caveat on redrawn answers that qualifies the outcome, or else the one that concerns the most samples.
+    fn name_redrawn_answers_once(&mut self) {
+        let is_redrawn = |caveat: &Caveat| caveat.kind == CaveatKind::RedrawnAnswers;
+        let redrawn = self.caveats.iter().filter(|caveat| is_redrawn(caveat));
+        let gravest = redrawn
+            .max_by_key(|caveat| (caveat.reservation.is_some(), caveat.extent))
+            .cloned();
+        self.caveats
+            .retain(|caveat| !is_redrawn(caveat) || Some(caveat) == gravest.as_ref());
     }
 
     /// Adds those of the `saved` reservations that were not found again.

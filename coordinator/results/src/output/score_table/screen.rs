@@ -7,6 +7,7 @@ use roundhouse_core::run::ReportLanguage;
 use crate::analysis::score_table::ScoreTable;
 use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::settings::{ARGUMENTS, grouped};
+use crate::model::caveat::Caveat;
 use crate::model::settings;
 use crate::sentences::{Texts, fill};
 
@@ -49,7 +50,7 @@ impl ScoreTable {
             |cell| self.identity_notes(cell, texts),
         );
         table.notes.retain(|note| Some(note) != wording.as_ref());
-        table.notes.extend(self.caveats_by_topic(lang));
+        table.notes.extend(self.caveats_by_topic(lang, |_| true));
         if self
             .cells
             .iter()
@@ -60,13 +61,18 @@ impl ScoreTable {
         self.aligned(&table, lang)
     }
 
-    /// Words the gravest caveat of each topic, and counts the other runs that have one.
-    fn caveats_by_topic(&self, lang: ReportLanguage) -> Vec<String> {
+    /// Words the gravest caveat of each topic that `is_wanted`, and counts the other runs that have one.
+    pub(super) fn caveats_by_topic(
+        &self,
+        lang: ReportLanguage,
+        is_wanted: impl Fn(&Caveat) -> bool,
+    ) -> Vec<String> {
         let texts = Texts::for_language(lang);
         let all: Vec<_> = self
             .cells
             .iter()
             .flat_map(|cell| cell.caveats.iter().map(move |caveat| (cell, caveat)))
+            .filter(|(_, caveat)| is_wanted(caveat))
             .collect();
 
         let mut notes = Vec::new();

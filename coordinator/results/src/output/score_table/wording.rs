@@ -234,7 +234,9 @@ impl ScoreTable {
 
     /// Returns what a reader must know beside the cells, as one line each.
     pub fn notes(&self, lang: ReportLanguage) -> Vec<String> {
-        self.notes_with(lang, settings::listed, |cell| self.notes_of(cell, lang))
+        let mut notes = self.notes_with(lang, settings::listed, |cell| self.notes_of(cell, lang));
+        notes.extend(self.caveats_by_topic(lang, Caveat::is_said_once));
+        notes
     }
 
     /// Returns the notes on the columns, those that `of_cell` returns, and those on the whole table. `list_settings` words
@@ -384,7 +386,8 @@ impl ScoreTable {
         let texts = Texts::for_language(lang);
         let mut notes = departure_notes(cell, texts);
         notes.extend(self.identity_notes(cell, texts));
-        notes.extend(cell.caveats.iter().map(|caveat| caveat.text.capitalised(lang)));
+        let own_caveats = cell.caveats.iter().filter(|caveat| !caveat.is_said_once());
+        notes.extend(own_caveats.map(|caveat| caveat.text.capitalised(lang)));
 
         if let Some(range) = &cell.unfinished {
             notes.push(fill(
