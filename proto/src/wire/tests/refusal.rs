@@ -87,7 +87,7 @@ fn invalid_payloads_limits_and_failures_are_rejected() {
     let classes = "Model, Job, InfraRetry, InfraFatal, Cancelled, MissingPackage";
     refused!(samples::failures().remove(0), Failure, v1::Failure:
         class = 0 => format!("field `class` of {{}}: expected one of {classes}, got 0"),
-        class = 6 => format!("field `class` of {{}}: expected one of {classes}, got 6"),
+        class = 7 => format!("field `class` of {{}}: expected one of {classes}, got 7"),
         class = -1 => format!("field `class` of {{}}: expected one of {classes}, got -1"),
         message = long(REASON_MAX_BYTES) => "field `message` of {}: expected at most 4096 bytes, got 4097",
     );
