@@ -88,11 +88,6 @@ impl ModelCall {
 }
 
 impl ModelReply {
-    /// Whether this answer has made the run raise its limit.
-    pub(crate) fn has_raised_limit(&self) -> bool {
-        self.remarks.iter().any(Remark::is_raised_limit)
-    }
-
     /// Whether the repeat of its call gets the limit for a model that reasons.
     pub(crate) fn has_raised_limit_for_reasoning(&self) -> bool {
         self.remarks.iter().any(Remark::is_raised_for_reasoning)
