@@ -84,7 +84,7 @@ fn recording() -> Recording {
 }
 
 fn encoded_samples() -> Vec<Vec<u8>> {
-    let worker = samples::worker_msgs().into_iter().map(v1::WorkerMsg::from);
+    let worker = samples::worker::messages().into_iter().map(v1::WorkerMsg::from);
     let coord = samples::coordinator::messages()
         .into_iter()
         .map(v1::CoordMsg::from);

@@ -45,7 +45,7 @@ where
 
 #[test]
 fn worker_messages_survive_a_round_trip() {
-    for msg in samples::worker_msgs() {
+    for msg in samples::worker::messages() {
         assert_round_trips::<WorkerMsg, v1::WorkerMsg>(&msg);
     }
 }
