@@ -165,7 +165,10 @@ fn untidy_import_reaches_the_function() {
         ] {
             let reply = format!("```python\n{import}\n```\nThen:\n```python\ndef f(): return m\n```");
             assert_eq!(
-                assembler.assemble_reply(&reply).unwrap().program,
+                assembler
+                    .assemble_reply(&reply)
+                    .expect("the reply has code")
+                    .program,
                 format!("{import}\ndef f(): return m\n")
             );
         }

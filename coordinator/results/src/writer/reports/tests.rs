@@ -186,7 +186,7 @@ fn report_language_comes_from_summary() {
     assert_eq!(
         searched.collect::<Vec<_>>(),
         [
-            "  - Pass@1: 16.67% – 50.00% (1/6), 2 个没有判定",
+            "  - Pass@1: 16.67% – 50.00% (1/6), 2 without a verdict",
             "  - Total time: 12.34 s"
         ]
     );
