@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::llm::checkpoint::CheckpointStamp;
 use crate::llm::reasoning::has_lacked_quota;
 use crate::llm::relayed::raw;
-use crate::llm::repetition::repeats_itself;
+use crate::llm::repetition::repeats_word_or_lines;
 use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply};
 
 /// Part of every cache key. With another value, all cached answers would be paid for again.
@@ -252,7 +252,7 @@ impl<M> CachingModel<'_, M> {
         let is_low = call.raised_range().is_none();
         let is_usable = |cached: &CachedAnswer| {
             let is_whole = cached.reply.finish != FinishReason::Length;
-            is_low || is_whole || (!is_high && repeats_itself(&cached.reply.text))
+            is_low || is_whole || (!is_high && repeats_word_or_lines(&cached.reply.text))
         };
         self.reuse(&low_call, is_usable).await
     }

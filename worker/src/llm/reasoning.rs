@@ -19,7 +19,7 @@ use roundhouse_proto::{
 use tokio::sync::OnceCell;
 
 use crate::llm::remote::{RemoteModel, is_cut_off_by_account};
-use crate::llm::repetition::repeats_itself;
+use crate::llm::repetition::repeats_word_or_lines;
 use crate::llm::{CallError, CallKind, LanguageModel, ModelCall, ModelReply, estimate_tokens};
 
 /// The most pairs of a run and a model that a worker remembers.
@@ -107,7 +107,7 @@ impl ModelReply {
             .usage
             .map_or(estimate_tokens(self.text.len()), |usage| usage.output);
         let has_used_limit = self.is_cut_off_at(limit) && tokens > u64::from(limit / 2);
-        has_used_limit && !self.shows_reasoning() && !repeats_itself(&self.text)
+        has_used_limit && !self.shows_reasoning() && !repeats_word_or_lines(&self.text)
     }
 
     /// Estimates the output of a whole answer that has reasoning but no usage. A budget would otherwise count its limit.
