@@ -14,14 +14,19 @@ use super::evaluating::write_rows;
 const FLAGS: &str = "--problems p.jsonl --model m --method direct --sequential";
 const RIGHT: &str = "```python\nprint(2 * int(input()))\n```";
 
-/// Creates a directory with the problems `steady` and `shaky`.
-fn two_problems() -> TestDir {
+/// Creates a directory with these problems.
+fn problems(names: &[&str]) -> TestDir {
     let place = TestDir::new();
     let tests = json!({"inputs": ["2\n"], "outputs": ["4\n"]});
-    let rows = ["steady", "shaky"]
-        .map(|name| json!({"problem_id": name, "description": format!("This is {name}."), "all_test_cases": tests}));
+    let row = |name: &&str| json!({"problem_id": name, "description": format!("This is {name}."), "all_test_cases": tests});
+
+    let rows: Vec<Value> = names.iter().map(row).collect();
     write_rows(&place, "p.jsonl", &rows);
     place
+}
+
+fn two_problems() -> TestDir {
+    problems(&["steady", "shaky"])
 }
 
 /// Answers rightly, except that the first `count` calls for `shaky` fail with this status.
@@ -156,6 +161,17 @@ fn prompt_that_is_always_rejected_counts_as_failed() {
     assert_eq!(summary["pass_at_1"], 50.0);
     assert_eq!(summary["errors_counted_as_failed"], 1);
     assert_has(&place.coordinator(&["compare", "--table", "."]).stdout, "50.0 [");
+}
+
+#[test]
+fn server_that_rejects_everything_from_some_moment_on_leaves_a_range() {
+    let place = problems(&["steady", "shaky", "shaky too"]);
+
+    let ran = run(&place, &failing(usize::MAX, 400), "--lang en");
+    assert_eq!(
+        score_lines(&ran.stdout),
+        ["Pass@1: 33.33% – 100.00% (1/3), 2 without a verdict"]
+    );
 }
 
 #[test]

@@ -42,10 +42,28 @@ impl Run {
         failed
     }
 
-    /// A relay may reject a request once for no reason, and a wrong setting has every request rejected. So a rejection is
-    /// due to the prompt only if it has outlasted all repeats, and the server has answered some other prompt.
+    /// Whether the rejections are due to their prompts. A relay may reject a request once for no reason, so they must have
+    /// outlasted all repeats. A wrong setting or an expired key has every request rejected from some moment on, so the
+    /// server must have answered a later problem, unless only the last one is left.
     fn are_rejections_final(&self) -> bool {
-        self.record.loss_repeats.sessions >= LOSS_REPEATS_MAX && self.calls.answer_count > 0
+        if self.record.loss_repeats.sessions < LOSS_REPEATS_MAX {
+            return false;
+        }
+        let Some(last_answered) = self.problems.iter().rposition(ProblemState::has_generated) else {
+            return false;
+        };
+
+        let later_samples = self
+            .spec
+            .problems
+            .iter()
+            .zip(&self.problems)
+            .skip(last_answered + 1);
+        let rejected_rows: BTreeSet<u32> = later_samples
+            .filter(|(_, problem)| is_refused(problem))
+            .map(|(spec, _)| self.spec.data_set.row_of(spec))
+            .collect();
+        rejected_rows.len() <= 1
     }
 }
 
