@@ -161,6 +161,11 @@ fn prompt_that_is_always_rejected_counts_as_failed() {
     assert_eq!(summary["pass_at_1"], 50.0);
     assert_eq!(summary["errors_counted_as_failed"], 1);
     assert_has(&place.coordinator(&["compare", "--table", "."]).stdout, "50.0 [");
+
+    let run_dir = place.run_dir();
+    let samples = run_dir.to_str().unwrap();
+    let judged_again = place.coordinator(&["evaluate", "--problems", "p.jsonl", "--samples", samples]);
+    assert_has(&judged_again.stdout, "Pass@1: 50.00% (1/2)");
 }
 
 #[test]

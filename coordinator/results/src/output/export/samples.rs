@@ -23,7 +23,7 @@ pub(super) fn export(run: &ExportedRun) -> ExportOutput {
     let missing = run
         .results
         .iter()
-        .filter(|sample| sample.program().is_none())
+        .filter(|sample| program(sample).is_none())
         .count();
     if missing > 0 {
         exported.warnings.push(format!(
@@ -45,9 +45,14 @@ pub fn rows_of_summary(bytes: &[u8]) -> Result<Vec<Value>, SummaryError> {
     let language = summary.provenance.and_then(|run| known(&run.language));
 
     let row = |result: ProblemResult| {
+        let outcome = if result.counts_as_failed {
+            SampleOutcome::Failed
+        } else {
+            result.outcome()
+        };
         json!({
-            "instance_id": result.instance_id, "source_id": known(&result.source_id), "code": result.program(),
-            "outcome": result.outcome(), "patched": result.patched, "language": language,
+            "instance_id": result.instance_id, "source_id": known(&result.source_id), "code": program(&result),
+            "outcome": outcome, "patched": result.patched, "language": language,
         })
     };
     Ok(results.into_iter().map(row).collect())
@@ -55,7 +60,7 @@ pub fn rows_of_summary(bytes: &[u8]) -> Result<Vec<Value>, SummaryError> {
 
 fn row(run: &ExportedRun, sample: &ProblemResult, id_prefix: &str) -> Value {
     let mut row = json!({"task_id": task_id(sample, id_prefix)});
-    if let Some(program) = sample.program() {
+    if let Some(program) = program(sample) {
         row["solution"] = program.into();
         // A harness for infilling would put the whole program into the gap.
         if run.summary.provenance.as_ref().is_none_or(|run| !run.has_gaps) {
@@ -63,7 +68,7 @@ fn row(run: &ExportedRun, sample: &ProblemResult, id_prefix: &str) -> Value {
         }
     }
 
-    if !sample.has_verdict() {
+    if !sample.is_scored() {
         row["outcome"] = json!(sample.outcome());
     }
     if !sample.patched.is_empty() {
@@ -75,6 +80,15 @@ fn row(run: &ExportedRun, sample: &ProblemResult, id_prefix: &str) -> Value {
         row["language"] = language.into();
     }
     row
+}
+
+/// Returns a sample's program. If its error counts as failed, that is a comment, so that the sample fails again.
+fn program(sample: &ProblemResult) -> Option<&str> {
+    if sample.counts_as_failed {
+        sample.code.as_deref()
+    } else {
+        sample.program()
+    }
 }
 
 /// Returns the id that the benchmark's own tools use. For example, `11` in MBPP or in the Hugging Face copy of MBPP+
