@@ -37,8 +37,11 @@ impl SessionSettings {
             self.method,
             GenerationMethod::Direct | GenerationMethod::ChainOfThought
         );
-        let applies = never_repeats && self.repeat_rules == RepeatRules::DefaultLimit;
-        self.long_answer_max_tokens.filter(|_| applies)
+        if never_repeats && self.repeat_rules == RepeatRules::DefaultLimit {
+            self.long_answer_max_tokens
+        } else {
+            None
+        }
     }
 
     /// Returns the run's own limit for reasoning, if it exceeds what releases up to 0.7 allowed without being asked.

@@ -66,7 +66,7 @@ impl EarlierReplies {
                 && reply.reply.spoiling_context().is_none()
                 && let Some((request, sent)) = identify(&exchange, &settings, session.sample)
             {
-                // The new request brings its own remarks, and the new run is told of the breaks that matter.
+                // The new request brings its own remarks, and the new run has its own list of the breaks that matter.
                 let is_kept =
                     |remark: &Remark| !request.remarks.contains(remark) && *remark != Remark::Redrawn;
                 reply.reply.remarks.retain(is_kept);

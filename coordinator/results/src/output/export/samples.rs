@@ -8,6 +8,7 @@ use roundhouse_proto::amounts::plural;
 use serde_json::{Value, json};
 
 use super::{ExportOutput, ExportedRun, ProblemResult, SummaryError, SummaryFile, json_lines};
+use crate::model::summary::SampleOutcome;
 
 pub(super) fn export(run: &ExportedRun) -> ExportOutput {
     let id_prefix = run.summary.rules().id_prefix.clone().unwrap_or_default();
