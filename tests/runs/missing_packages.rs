@@ -149,10 +149,15 @@ fn fleet_continues_with_a_judge_that_has_the_package() {
     let submitted = fleet.client(&submit);
     assert_eq!(submitted.code, Some(0), "{submitted:#?}");
     wait_until("the run is paused", || fleet.runs()[0]["state"] == "paused");
+    wait_until("the paused run has its reports", || {
+        fleet.place.run_dir().join("summary.json").exists()
+    });
 
     fleet.join(&["--role=eval", "--python=full/bin/python"], &[]);
-    wait_until("the run is complete", || fleet.runs()[0]["state"] == "complete");
-    fleet.wait_for_rest();
+    // The reports of the paused run are replaced only after its state has changed.
+    wait_until("the complete run has its reports", || {
+        summary(&fleet.place)["summary"]["state"] == "complete"
+    });
     assert_eq!(summary(&fleet.place)["summary"]["passed"], 1);
     assert_eq!(server.calls_n(), 1);
 }

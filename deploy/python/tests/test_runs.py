@@ -33,7 +33,8 @@ def assert_equals_export(run):
     for row, texts in zip(frame.to_dict("records"), list(exported), strict=True):
         read = {key: it if isinstance(row[key], str) else json.loads(it or "NaN") for key, it in texts.items()}
         assert row == pytest.approx(read, nan_ok=True)
-    assert 100 * frame.passed.mean() == pytest.approx(run.summary["pass_at_1"], abs=0.01)
+    lowest_score = run.summary["pass_at_1"] if run.finished else run.summary["pass_at_1_range"]["low"]
+    assert 100 * frame.passed.mean() == pytest.approx(lowest_score, abs=0.01)
 
 
 def test_new_run_equals_its_export(tmp_path):
