@@ -304,7 +304,14 @@ fn run_waits_only_for_those_that_could_affect_it() {
             1,
         ),
     ] {
-        let mut experiment = Experiment::start(&format!("{base}; {settings}"));
+        // Only with a small context do several first calls fit into that budget.
+        let small = json!({"id": "slow", "root": "slow", "owned_by": "vllm", "max_model_len": 2_000});
+        let all_settings = format!("{base}; {settings}");
+        let mut experiment = if base == with_budget {
+            Experiment::start_with_models(&all_settings, &[small])
+        } else {
+            Experiment::start(&all_settings)
+        };
         assert_eq!(experiment.started_count(started), started, "{settings}");
         experiment.finish(0);
         assert_eq!(experiment.paid_count(), paying * PROBLEMS, "{settings}");

@@ -198,7 +198,12 @@ fn finish_method_run(archive: &UnpackedArchive) -> String {
 
 /// Asserts that a summary has kept all its values, apart from the paths, which have moved.
 fn assert_same_summary(before: &Value, now: &Value) {
-    let before = &without_retired_keys(before.clone());
+    let mut before = without_retired_keys(before.clone());
+    if before["summary"]["errors"].as_u64() > Some(0) {
+        take_scores_with_errors(&mut before["summary"], &now["summary"]);
+    }
+
+    let before = &before;
     let [before, now] = [before, &under_keys_of(before, now)].map(|it| format!("{it:#}"));
     let pairs = before.lines().zip(now.lines());
     let changed = Vec::from_iter(
@@ -207,6 +212,20 @@ fn assert_same_summary(before: &Value, now: &Value) {
             .take(10),
     );
     assert_eq!(changed, []);
+}
+
+/// Removes the scores of a run with errors. Releases up to 0.9 counted every error as failed in Pass@1, which must now be
+/// the score or the lower end of its range. Their pass@k and their curve of retrying left the errors out.
+fn take_scores_with_errors(before: &mut Value, now: &Value) {
+    let fields = before.as_object_mut().unwrap();
+    let lowest_score = match now.get("pass_at_1_range") {
+        Some(range) => &range["low"],
+        None => &now["pass_at_1"],
+    };
+    assert_eq!(fields.remove("pass_at_1").as_ref(), Some(lowest_score));
+
+    fields.remove("pass_at_k");
+    fields.remove("retry");
 }
 
 /// Removes the two keys that served only the hint of release 0.9 about `code_contests:checked`.

@@ -28,9 +28,14 @@ impl JudgedSamples {
         }
 
         let problem_id = run.data_set.row_of(spec).to_string();
+        let passed_public = if problem.counts_as_failed {
+            Some(false)
+        } else {
+            passed_public(run, spec, problem, report)
+        };
         let sample = JudgedSample {
             stage: 0,
-            passed_public: passed_public(run, spec, problem, report),
+            passed_public,
             public_score: public_score(run, spec, report, blobs),
             score: share_of(spec, problem, report),
             cost: sample_cost(run, problem),
