@@ -29,7 +29,7 @@ impl JudgedSamples {
 
         let problem_id = run.data_set.row_of(spec).to_string();
         let passed_public = if problem.counts_as_failed {
-            Some(false)
+            has_public_tests(run, spec).then_some(false)
         } else {
             passed_public(run, spec, problem, report)
         };
@@ -52,7 +52,10 @@ pub(crate) fn passed_public(
     problem: &ProblemSummary,
     report: Option<&EvaluationReport>,
 ) -> Option<bool> {
-    if !problem.is_scored() || !has_public_tests(run, spec) || has_unjudged_examples(run, spec, problem) {
+    if !problem.outcome.has_verdict()
+        || !has_public_tests(run, spec)
+        || has_unjudged_examples(run, spec, problem)
+    {
         return None;
     }
     let Some(report) = report else {
