@@ -199,8 +199,9 @@ fn finish_method_run(archive: &UnpackedArchive) -> String {
 /// Asserts that a summary has kept all its values, apart from the paths, which have moved.
 fn assert_same_summary(before: &Value, now: &Value) {
     let mut before = without_retired_keys(before.clone());
-    if before["summary"]["errors"].as_u64() > Some(0) {
-        take_scores_with_errors(&mut before["summary"], &now["summary"]);
+    let has_any = |key: &str| before["summary"][key].as_u64() > Some(0);
+    if (has_any("errors") || has_any("open")) && before["summary"]["pass_at_1"].is_number() {
+        take_unfinished_scores(&mut before["summary"], &now["summary"]);
     }
 
     let before = &before;
@@ -214,9 +215,9 @@ fn assert_same_summary(before: &Value, now: &Value) {
     assert_eq!(changed, []);
 }
 
-/// Removes the scores of a run with errors. Releases up to 0.9 counted every error as failed in Pass@1, which must now be
-/// the score or the lower end of its range. Their pass@k and their curve of retrying left the errors out.
-fn take_scores_with_errors(before: &mut Value, now: &Value) {
+/// Removes the scores of a run with errors or open samples. Releases up to 0.9 counted those as failed in Pass@1, which must
+/// now be the score or the lower end of its range. Their pass@k and their curve of retrying left them out.
+fn take_unfinished_scores(before: &mut Value, now: &Value) {
     let fields = before.as_object_mut().unwrap();
     let lowest_score = match now.get("pass_at_1_range") {
         Some(range) => &range["low"],
