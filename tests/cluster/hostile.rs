@@ -231,3 +231,32 @@ fn slow_uploads_do_not_delay_sessions() {
         })
     });
 }
+
+#[test]
+fn endless_prompt_template_fails_only_its_own_run() {
+    let mut fleet = Fleet::start();
+    super::write_sums(&fleet.place, 1);
+    fleet.join(&["--role", "gen,eval"], &[]);
+
+    // The check before a submission does not reach this branch.
+    let endless = "Solve it.{% if 'Read one number' in statement %}\
+                   {% for a in range(99999) %}{% for b in range(99999) %}{% endfor %}{% endfor %}{% endif %}";
+    let prompts = fleet.place.path().join("prompts");
+    std::fs::create_dir(&prompts).unwrap();
+    std::fs::write(prompts.join("coder.j2"), endless).unwrap();
+    let submit = [
+        "submit",
+        "--problems",
+        "sums.jsonl",
+        "--model",
+        "reference",
+        "--method",
+        "direct",
+        "--wait",
+    ];
+
+    let failed = fleet.client(&[&submit[..], &["--prompts", "prompts"]].concat());
+    let printed = failed.stdout + &failed.stderr;
+    roundhouse_tests::assert_has(&printed, "the prompt `coder` exceeds its bounds");
+    super::assert_code(&fleet.client(&submit), 0);
+}

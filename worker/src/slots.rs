@@ -475,7 +475,7 @@ impl JobResources {
     /// Returns the built-in prompts with the run's overrides applied.
     async fn run_prompts(&self, set: Digest) -> Result<PromptTemplates, Failure> {
         let set = decode("PromptSet", self.blobs.fetch(set).await?, PromptSet::from_bytes).await?;
-        PromptTemplates::new(&set.templates).map_err(|error| SessionError::from(error).into())
+        PromptTemplates::compile(&set.templates).map_err(|error| SessionError::from(error).into())
     }
 }
 

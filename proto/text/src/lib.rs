@@ -14,3 +14,4 @@ pub mod or_none;
 pub mod quote;
 pub mod run_id;
 pub mod secrets;
+pub mod template;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use minijinja::{AutoEscape, Environment, ErrorKind, Template, UndefinedBehavior, Value};
 use roundhouse_proto::{Digest, GenerationMethod, PromptSet, Speaker, TesterMode};
+use roundhouse_text::template::{BoundedText, STEPS_MAX, TOO_LONG, TOO_MANY_STEPS};
 use strum::VariantArray;
 
 /// Declares the templates in the order in which a session first needs them. Each entry has a variant, a file name and a
@@ -150,6 +151,14 @@ pub enum PromptError {
         #[source]
         source: Box<minijinja::Error>,
     },
+    /// The template does not end, or its text is huge.
+    #[error("the prompt `{name}` exceeds its bounds: {reason}")]
+    Unbounded {
+        /// Name of the template.
+        name: String,
+        /// The bound that it exceeds.
+        reason: &'static str,
+    },
     /// The pieces of a published wording are damaged.
     #[error("read the pieces of the wording")]
     Pieces(#[source] serde_json::Error),
@@ -226,9 +235,20 @@ impl PromptTemplates {
     /// Compiles the built-in templates, replacing any that have an entry of the same name in `overrides`.
     ///
     /// # Errors
-    /// Fails if a name is unknown, or if a template has a syntax error, uses an undefined value, or renders to an empty
-    /// message.
+    /// Fails if a name is unknown, or if a template has a syntax error, uses an undefined value, exceeds its bounds, or
+    /// renders to an empty message.
     pub fn new(overrides: &BTreeMap<String, String>) -> Result<Self, PromptError> {
+        let prompts = Self::compile(overrides)?;
+        // A test checks the built-in templates.
+        if !overrides.is_empty() {
+            prompts.check()?;
+        }
+        Ok(prompts)
+    }
+
+    /// Like [`Self::new`], but renders nothing. The check renders each template dozens of times, which would let one run's
+    /// slow templates hold up a worker at the start of each session.
+    pub(crate) fn compile(overrides: &BTreeMap<String, String>) -> Result<Self, PromptError> {
         let is_known = |name: &str| name == PromptSet::PIECES || names().contains(&name);
         if let Some(name) = overrides.keys().find(|name| !is_known(name)) {
             return Err(PromptError::Unknown { name: name.clone() });
@@ -237,6 +257,7 @@ impl PromptTemplates {
         let mut templates = Environment::new();
         templates.set_undefined_behavior(UndefinedBehavior::Strict);
         templates.set_auto_escape_callback(|_| AutoEscape::None);
+        templates.set_fuel(Some(STEPS_MAX));
         if let Some(json) = overrides.get(PromptSet::PIECES) {
             let pieces: BTreeMap<String, String> = serde_json::from_str(json).map_err(PromptError::Pieces)?;
             templates.add_global(PromptSet::PIECES, pieces);
@@ -251,12 +272,7 @@ impl PromptTemplates {
             }
         }
 
-        let prompts = Self { templates };
-        // A test checks the built-in templates.
-        if !overrides.is_empty() {
-            prompts.check()?;
-        }
-        Ok(prompts)
+        Ok(Self { templates })
     }
 
     /// Whether the template `name` reads any of `variables`. A word in its text does not count.
@@ -348,9 +364,7 @@ impl PromptTemplates {
             .templates
             .get_template(name)
             .map_err(|error| template_error(name, error))?;
-        template
-            .render(Value::from(variables))
-            .map_err(|error| self.render_error(&template, error, known))
+        render_bounded(&template, variables).map_err(|error| self.render_error(&template, error, known))
     }
 
     /// Converts a rendering error, and names the undefined variable, which the template engine's own error omits.
@@ -387,6 +401,15 @@ impl PromptTemplates {
     }
 }
 
+fn render_bounded(
+    template: &Template<'_, '_>,
+    variables: BTreeMap<&'static str, Value>,
+) -> Result<String, minijinja::Error> {
+    let mut text = BoundedText::default();
+    template.render_captured_to(Value::from(variables), &mut text)?;
+    Ok(text.into_string())
+}
+
 /// Whether any sample gives another text, or an error, once `variables` are undefined.
 fn renders_differently_without(template: &Template<'_, '_>, variables: &[&str]) -> bool {
     for sample in sample_values() {
@@ -400,8 +423,8 @@ fn renders_differently_without(template: &Template<'_, '_>, variables: &[&str]) 
             let mut remaining = values.clone();
             remaining.retain(|variable, _| !variables.contains(variable));
 
-            let with_all = template.render(Value::from(values.clone()));
-            let with_remaining = template.render(Value::from(remaining));
+            let with_all = render_bounded(template, values.clone());
+            let with_remaining = render_bounded(template, remaining);
             if with_all.ok() != with_remaining.ok() {
                 return true;
             }
@@ -439,10 +462,16 @@ fn sample_values() -> Vec<PromptValues<'static>> {
 }
 
 fn template_error(name: &str, source: minijinja::Error) -> PromptError {
-    PromptError::Template {
-        name: name.to_owned(),
-        source: Box::new(source),
-    }
+    let name = name.to_owned();
+    let reason = match source.kind() {
+        ErrorKind::OutOfFuel => TOO_MANY_STEPS,
+        ErrorKind::WriteFailure => TOO_LONG,
+        _ => {
+            let source = Box::new(source);
+            return PromptError::Template { name, source };
+        }
+    };
+    PromptError::Unbounded { name, reason }
 }
 
 #[cfg(test)]
@@ -469,6 +498,27 @@ mod tests {
             text.contains(&format!("<report>\n{hostile}\n</report>")),
             "{text}"
         );
+    }
+
+    #[test]
+    fn template_past_its_bounds_fails_with_its_name() {
+        let endless = "{% for a in range(99999) %}{% for b in range(99999) %}{% endfor %}{% endfor %}";
+        let huge = "{% set text = 'x' * 1000000 %}{% for a in range(99999) %}{{ text }}{% endfor %}";
+        let doubling = "{% set all = namespace(text='x') %}\
+                        {% for a in range(99) %}{% set all.text = all.text ~ all.text %}{% endfor %}";
+
+        for (source, reason) in [
+            (endless, TOO_MANY_STEPS),
+            (huge, TOO_LONG),
+            (doubling, TOO_MANY_STEPS),
+        ] {
+            let overrides = BTreeMap::from([("coder".to_owned(), source.to_owned())]);
+            let error = PromptTemplates::new(&overrides).expect_err("the template is refused");
+            assert_eq!(
+                error.to_string(),
+                format!("the prompt `coder` exceeds its bounds: {reason}")
+            );
+        }
     }
 
     #[test]

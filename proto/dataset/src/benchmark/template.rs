@@ -4,7 +4,6 @@
 //! list could end up in a statement or a test and silently produce a wrong score.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
 use std::sync::{Arc, LazyLock};
 
 use minijinja::syntax::SyntaxConfig;
@@ -13,15 +12,12 @@ use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Va
 use roundhouse_proto::language::words;
 use roundhouse_text::line::one_line;
 use roundhouse_text::quote::quoted;
+use roundhouse_text::template::{BoundedText, STEPS_MAX, TOO_LONG, TOO_MANY_STEPS};
 
 use crate::error::RowError;
 use crate::rows::{is_arguments, nested, python, tested_function, texts_of};
 use crate::value::{DEPTH_MAX, JsonObject, RowValue};
 
-/// The maximum number of instructions that a template may execute each time it is rendered.
-const FUEL: u64 = 10_000_000;
-/// The maximum size of a rendered text, in bytes.
-const TEXT_BYTES_MAX: usize = 512 << 20;
 /// The maximum length of a template error message, in characters.
 const REASON_CHARS_MAX: usize = 300;
 /// The name used for inline templates.
@@ -41,7 +37,7 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     environment.set_syntax(syntax.build().expect("the delimiters are the default ones"));
     environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
     environment.set_auto_escape_callback(|_| AutoEscape::None);
-    environment.set_fuel(Some(FUEL));
+    environment.set_fuel(Some(STEPS_MAX));
     environment.set_formatter(|output, state, value| match value.kind() {
         ValueKind::Seq | ValueKind::Map | ValueKind::Iterable => Err(refusal(
             "a list or an object cannot be printed as it is; use the filter `join`, `json` or `python`",
@@ -263,12 +259,12 @@ impl Template {
             .environment
             .get_template(&self.name)
             .expect("the environment has this template");
-        let mut text = BoundedText(Vec::new());
+        let mut text = BoundedText::default();
         if let Err(error) = template.render_captured_to(context.clone(), &mut text) {
             return Err(self.explain(&error, template.source(), &context, row));
         }
 
-        Ok(String::from_utf8(text.0).expect("a template writes only text"))
+        Ok(text.into_string())
     }
 
     /// Turns a failure to render into an error that names a field of the failing line, if that line reads any.
@@ -425,8 +421,8 @@ fn refusal(reason: &str) -> Error {
 /// Formats a template error, including the file name and line if the template is a file.
 fn describe_error(name: &str, error: &Error) -> String {
     let reason = match error.kind() {
-        ErrorKind::OutOfFuel => "the template takes too many steps".to_owned(),
-        ErrorKind::WriteFailure => "the text is longer than 512 MiB".to_owned(),
+        ErrorKind::OutOfFuel => TOO_MANY_STEPS.to_owned(),
+        ErrorKind::WriteFailure => TOO_LONG.to_owned(),
         kind => error.detail().map_or_else(|| kind.to_string(), str::to_owned),
     };
 
@@ -435,19 +431,4 @@ fn describe_error(name: &str, error: &Error) -> String {
         _ => reason,
     };
     one_line(&text, REASON_CHARS_MAX)
-}
-
-struct BoundedText(Vec<u8>);
-
-impl Write for BoundedText {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > TEXT_BYTES_MAX {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-        self.0.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
 }
