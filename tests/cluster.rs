@@ -17,6 +17,7 @@ mod long_answers;
 mod losses;
 mod methods;
 mod operations;
+mod other_users;
 mod owners;
 mod paying_once;
 mod readme;
@@ -29,6 +30,7 @@ mod viewing;
 mod warnings;
 mod watching;
 mod weights;
+mod withheld_keys;
 
 use std::fs;
 use std::path::{Path, PathBuf};

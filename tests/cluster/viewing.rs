@@ -23,7 +23,7 @@ fn run_page_shows_progress_then_results() {
     let mut address = String::new();
     wait_until("the address is printed", || {
         let printed = text_of(&fleet, "view.out");
-        address = printed.replace("http://", "").trim().replace('/', "");
+        address = printed.split('/').nth(2).unwrap_or_default().to_owned();
         !address.is_empty()
     });
     let show = |path: &str| {
@@ -94,7 +94,7 @@ fn failures_are_visible_during_run() {
         0,
     );
     fleet.join(&["--role", "gen,eval", "--slots", "2"], &[]);
-    let address = pages_of(&fleet).replace("http://", "").replace('/', "");
+    let address = pages_of(&fleet).split('/').nth(2).unwrap().to_owned();
     let run = run_dir(&fleet).display().to_string();
     wait_until("one problem has failed, and the other is evaluated", || {
         let (_, text) = page(&address, &format!("/run?run={run}"));

@@ -205,13 +205,7 @@ fn run_in_progress_is_seen_only_from_its_directory() {
         let view = view.args(["view", "--quiet", &format!("{long}/{dir}")]);
         let mut view = view.stdout(file("view.out")).spawn().unwrap();
         wait_until("the address is printed", || text("view.out").ends_with('\n'));
-        let (_, runs) = page(
-            text("view.out")
-                .trim()
-                .trim_start_matches("http://")
-                .trim_end_matches('/'),
-            "/",
-        );
+        let (_, runs) = page(text("view.out").split('/').nth(2).unwrap(), "/");
         terminate(view.id());
         view.wait().unwrap();
         runs.contains("step-2")

@@ -114,6 +114,7 @@ async fn run_sessions(server: &ModelServer) -> (Vec<StopReason>, Usage, u32) {
         url: server.url().parse().unwrap(),
         key: None,
         headers: CustomHeaders::default(),
+        sending: Default::default(),
         api: roundhouse_proto::ApiFormat::Chat,
     };
     let retries = RetryLimits {

@@ -1,13 +1,14 @@
 //! Access control: credentials, TLS certificates, and per-role permissions.
 //!
 //! `coordinator start` configures access control through [`ServerSecurity`]. The listener encrypts connections ([`ReloadableTlsAcceptor`]) and
-//! authenticates every request ([`Authenticator`]). `coordinator run` needs none of this, because only the user who
-//! started it can open its socket.
+//! authenticates every request ([`Authenticator`]). Without credentials, it checks the peer's user instead
+//! ([`AdmittedUsers`]). `coordinator run` needs none of this, because only the user who started it can open its socket.
 
 mod authenticator;
 mod certificates;
 mod credentials;
 mod host;
+mod local_users;
 mod methods;
 mod security_dir;
 mod setup;
@@ -22,6 +23,7 @@ pub use self::authenticator::{AuthenticatedCaller, Authenticator};
 pub use self::certificates::client_identity;
 pub use self::credentials::{CredentialEntry, CredentialList, credential_lines, credential_name};
 pub use self::host::host_name;
+pub use self::local_users::AdmittedUsers;
 pub use self::security_dir::{SecurityDir, write_private};
 pub use self::setup::{
     ConnectionInfo, CredentialTerms, SecurityOptions, ServerSecurity, add_names, credentials_file,

@@ -17,7 +17,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use roundhouse_runtime::open_files;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -51,16 +51,22 @@ pub(super) enum ServerListener {
 trait ServerIo: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> ServerIo for T {}
 
+/// A connection that has just been accepted.
+enum AcceptedStream {
+    Unix(UnixStream),
+    Tcp(TcpStream),
+}
+
 impl ServerListener {
-    async fn accept(&self) -> io::Result<(Box<dyn ServerIo>, Option<SocketAddr>)> {
+    async fn accept(&self) -> io::Result<(AcceptedStream, Option<SocketAddr>)> {
         match self {
-            Self::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
+            Self::Unix(listener) => Ok((AcceptedStream::Unix(listener.accept().await?.0), None)),
             Self::Tcp(listener) => {
                 let (stream, peer) = listener.accept().await?;
                 // Disable Nagle's algorithm, which holds a small message for up to 40 ms while the previous one is
                 // unacknowledged.
                 let _ = stream.set_nodelay(true);
-                Ok((Box::new(stream), Some(peer)))
+                Ok((AcceptedStream::Tcp(stream), Some(peer)))
             }
         }
     }
@@ -114,6 +120,7 @@ async fn serve_at_most(
         routes: routes.prepare(),
         peers,
         authenticator: security.authenticator,
+        user_refusal: None,
     };
 
     let mut connections = JoinSet::new();
@@ -140,10 +147,18 @@ async fn serve_at_most(
         };
 
         let tls = security.tls.clone();
-        let requests = requests.clone();
+        let users = security.users;
+        let mut requests = requests.clone();
         let stop = stop.clone();
         connections.spawn(async move {
             let serving = async {
+                let stream: Box<dyn ServerIo> = match stream {
+                    AcceptedStream::Unix(stream) => Box::new(stream),
+                    AcceptedStream::Tcp(stream) => {
+                        requests.user_refusal = users.refusal(&stream).await;
+                        Box::new(stream)
+                    }
+                };
                 let stream = match tls {
                     None => stream,
                     Some(tls) => Box::new(tls.accept(stream).await?),
@@ -223,7 +238,6 @@ mod tests {
     use roundhouse_runtime::rpc::blobs_server::BlobsServer;
     use roundhouse_storage::blobs::BlobStore;
     use tokio::io::AsyncReadExt;
-    use tokio::net::TcpStream;
 
     use super::*;
     use crate::rpc::BlobService;

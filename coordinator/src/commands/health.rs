@@ -34,6 +34,7 @@ pub struct HealthArgs {
 /// Checks that the coordinator responds and can store its state.
 pub async fn run(args: &HealthArgs) -> anyhow::Result<ExitCode> {
     let client = CoordinatorConnection::new(&args.at.options())?;
+    let client = CoordinatorConnection::from_access(client.address().clone().for_health_check());
     let address = client.address();
     let mut control = client.control();
 

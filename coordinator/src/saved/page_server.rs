@@ -3,6 +3,7 @@
 mod catalogue;
 mod guard;
 mod site;
+mod visitors;
 
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use roundhouse_server::serve_pages;
 use tokio::net::TcpListener;
 
 use self::site::SiteData;
+use self::visitors::{LinkSecret, VisitorConnection};
 use crate::client::live::LivePoller;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::warning;
@@ -31,8 +33,15 @@ pub(crate) struct PageServer {
     listener: TcpListener,
     address: SocketAddr,
     site: Arc<SiteData>,
-    /// The TLS and credential settings. Present only if other hosts can reach the address.
-    security: Option<ServerSecurity>,
+    access: PageAccess,
+}
+
+/// What admits a visitor.
+enum PageAccess {
+    /// On loopback: being the pages' own user, or having the link.
+    Link(LinkSecret),
+    /// On an address that other hosts can reach: a credential, over TLS.
+    Credential(Box<ServerSecurity>),
 }
 
 impl PageServer {
@@ -61,11 +70,17 @@ impl PageServer {
         })?;
         let address = listener.local_addr().context("read the address of the pages")?;
 
+        let access = if is_public {
+            PageAccess::Credential(Box::new(security.clone()))
+        } else {
+            PageAccess::Link(LinkSecret::draw(address.port()))
+        };
+
         Ok(Self {
             listener,
             address,
             site,
-            security: is_public.then(|| security.clone()),
+            access,
         })
     }
 
@@ -83,9 +98,15 @@ impl PageServer {
     pub(crate) async fn serve(self) -> io::Result<()> {
         self.site.preload();
         let site = site::router(self.site);
-        match self.security {
-            None => axum::serve(self.listener, guard::local(site)).await?,
-            Some(security) => serve_pages(self.listener, security, guard::with_headers(site)).await,
+        match self.access {
+            PageAccess::Link(secret) => {
+                let site = guard::local(secret.guard(site));
+                let service = site.into_make_service_with_connect_info::<VisitorConnection>();
+                axum::serve(self.listener, service).await?;
+            }
+            PageAccess::Credential(security) => {
+                serve_pages(self.listener, *security, guard::with_headers(site)).await;
+            }
         }
         Ok(())
     }
@@ -93,10 +114,14 @@ impl PageServer {
 
 impl fmt::Display for PageServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let security = self.security.as_ref();
-        let Some((coordinator, access_dir)) = security.and_then(|security| security.reached.as_ref()) else {
-            return write!(f, "http://{}/", self.address);
+        let security = match &self.access {
+            PageAccess::Link(secret) => return write!(f, "http://{}{}", self.address, secret.path()),
+            PageAccess::Credential(security) => security,
         };
+        let (coordinator, access_dir) = security
+            .reached
+            .as_ref()
+            .expect("a coordinator with credentials has access files");
 
         let port = self.address.port();
         let host = if self.address.ip().is_unspecified() {

@@ -4,6 +4,7 @@
 //! prints or logs a credential.
 
 mod connector;
+mod coordinator_user;
 mod credential;
 mod fault;
 mod file;
@@ -26,6 +27,7 @@ use tonic::transport::{self, Endpoint, Uri};
 use tonic::{Request, Status};
 
 use self::connector::FailoverConnector;
+use self::coordinator_user::CoordinatorUser;
 use crate::address::{AddressList, CoordinatorAddress, DEFAULT_ADDRESS};
 use crate::protocol;
 
@@ -199,6 +201,7 @@ pub struct CoordinatorAccess {
     shown: String,
     tls: Option<Arc<ClientConfig>>,
     bearer: BearerInterceptor,
+    user: CoordinatorUser,
     /// The flags that select this coordinator, for use in hints. Empty for the default coordinator.
     flags: String,
 }
@@ -286,7 +289,12 @@ impl CoordinatorAccess {
         };
         let flags = options.to_flags(&addresses);
         let value = Arc::new(RwLock::new(credential.as_ref().map(Credential::bearer)));
+        let user = match credential {
+            Some(_) => CoordinatorUser::Any,
+            None => CoordinatorUser::Trusted,
+        };
         let access = Self {
+            user,
             shown,
             addresses,
             tls,
@@ -296,10 +304,17 @@ impl CoordinatorAccess {
         Ok((access, warnings))
     }
 
+    /// Accepts any user's coordinator. This is only for a health check, which sends nothing and obeys nothing.
+    #[must_use]
+    pub fn for_health_check(self) -> Self {
+        let user = CoordinatorUser::Any;
+        Self { user, ..self }
+    }
+
     /// Creates a channel that connects on first use and reconnects if the connection drops. Long transfers, such as
     /// those of blobs, should use a separate channel.
     pub fn channel(&self) -> AuthenticatedChannel {
-        let connector = FailoverConnector::new(self.addresses.clone(), self.tls.clone());
+        let connector = FailoverConnector::new(self.addresses.clone(), self.tls.clone(), self.user);
         // This host name is a placeholder and is never resolved. The connector holds the real addresses.
         let mut endpoint = Endpoint::from_static("http://coordinator.invalid");
         match &self.addresses[0] {

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use url::Url;
 
 use crate::address::is_this_host;
+use crate::secret_gate::{SecretGate, is_open_to_eavesdroppers};
 
 pub use gather::{
     GatherError, gateway_clause, gather, headers_source, key_variable, unsent_headers, usable_key_variables,
@@ -275,7 +276,12 @@ impl BaseUrl {
 
     /// Whether traffic to this URL leaves this host unencrypted.
     pub fn is_open_to_eavesdroppers(&self) -> bool {
-        !self.is_encrypted() && !self.is_loopback()
+        is_open_to_eavesdroppers(&self.0)
+    }
+
+    /// Creates the gate for the secrets that this server may get from the environment.
+    pub fn secret_gate(&self) -> SecretGate {
+        SecretGate::for_server(&self.0)
     }
 
     /// Whether the connection is encrypted.

@@ -14,11 +14,13 @@ pub mod crypto;
 pub mod endpoint;
 pub mod home;
 pub mod http_server;
+pub mod local_user;
 pub mod log;
 pub mod monitoring;
 pub mod open_files;
 pub mod protocol;
 pub mod rpc;
+pub mod secret_gate;
 
 // The generated stubs find their messages in `crate::wire`.
 use roundhouse_proto::wire;

@@ -1,8 +1,8 @@
 //! Measures a method's own time, which is all that counts against `--method-timeout`.
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+use procfs::process::all_processes;
 
 /// The most that one wait counts. If a wait takes longer, the worker was suspended or the host stood still.
 const STEP: Duration = Duration::from_millis(250);
@@ -83,40 +83,17 @@ impl MethodClock {
 impl ProcessorUse {
     /// Reads `/proc`. A thread whose figures cannot be read is left out.
     fn of_group(group: i32) -> Self {
-        let members = entries(Path::new("/proc")).filter(|process| group_of(process) == Some(group));
-        let threads = members.flat_map(|process| entries(&process.join("task")));
+        let processes = all_processes().into_iter().flatten().flatten();
+        let members = processes.filter(|process| process.stat().is_ok_and(|stat| stat.pgrp == group));
+        let threads = members.flat_map(|process| process.tasks()).flatten().flatten();
 
         let mut total = Self::default();
-        for thread in threads.filter_map(|thread| Self::of_thread(&thread)) {
-            total.running += thread.running;
-            total.waiting = total.waiting.max(thread.waiting);
+        for times in threads.flat_map(|thread| thread.schedstat()) {
+            total.running += Duration::from_nanos(times.sum_exec_runtime);
+            total.waiting = total.waiting.max(Duration::from_nanos(times.run_delay));
         }
         total
     }
-
-    /// The file `schedstat` begins with both times, in nanoseconds.
-    fn of_thread(directory: &Path) -> Option<Self> {
-        let text = fs::read_to_string(directory.join("schedstat")).ok()?;
-        let (running, rest) = text.split_once(' ')?;
-        let (waiting, _) = rest.split_once(' ')?;
-
-        Some(Self {
-            running: Duration::from_nanos(running.parse().ok()?),
-            waiting: Duration::from_nanos(waiting.parse().ok()?),
-        })
-    }
-}
-
-/// In the file `stat`, the name in brackets is followed by the state, the parent and the group.
-fn group_of(process: &Path) -> Option<i32> {
-    let text = fs::read_to_string(process.join("stat")).ok()?;
-    let (_, fields) = text.rsplit_once(')')?;
-    fields.split_whitespace().nth(2)?.parse().ok()
-}
-
-fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let readable = fs::read_dir(directory).into_iter().flatten().flatten();
-    readable.map(|entry| entry.path())
 }
 
 #[cfg(test)]

@@ -7,14 +7,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use reqwest::RequestBuilder;
 use reqwest::header::AUTHORIZATION;
+use reqwest::{RequestBuilder, Response};
 use roundhouse_proto::ApiFormat;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
 use roundhouse_runtime::endpoint::{
     BaseUrl, EndpointSetting, KeyFileFlag, KeySource, ModelServer, NamedUrl, TokenTimeoutFlags,
     unsent_headers,
 };
+use roundhouse_runtime::secret_gate::SecretGate;
 use roundhouse_text::secrets::{MASK, mask};
 
 use crate::llm::CallKind;
@@ -39,6 +40,25 @@ pub struct Endpoint {
     pub headers: CustomHeaders,
     /// The API used for conversations.
     pub api: ApiFormat,
+    /// When the key and the headers are sent.
+    pub sending: SecretSending,
+}
+
+/// When an endpoint's secrets are sent. By default, they always are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SecretSending {
+    /// The gate for whatever comes from the environment.
+    gate: SecretGate,
+    /// Whether the key comes from there. The user has named a key file for this very server.
+    is_key_from_environment: bool,
+}
+
+/// The secrets that one request carries.
+#[derive(Clone, Copy)]
+pub(super) struct RequestSecrets<'a> {
+    pub(super) url: &'a BaseUrl,
+    pub(super) key: Option<&'a ApiKey>,
+    headers: Option<&'a CustomHeaders>,
 }
 
 impl Endpoint {
@@ -50,7 +70,7 @@ impl Endpoint {
         }
     }
 
-    /// Whether requests carry a key, which may be in one of the user's headers.
+    /// Whether the endpoint has a key, which may be in one of the user's headers.
     pub(super) fn has_key(&self) -> bool {
         self.key.is_some() || !self.headers.secrets().is_empty()
     }
@@ -85,15 +105,70 @@ impl Endpoint {
         message
     }
 
+    /// Sends the request that `build` makes. If the server refuses it while secrets are withheld, sends it again with them.
+    pub(super) async fn send(
+        &self,
+        build: impl Fn(RequestSecrets<'_>) -> RequestBuilder,
+    ) -> reqwest::Result<Response> {
+        if self.withholds_secrets() {
+            let reduced = RequestSecrets {
+                url: &self.url,
+                key: self
+                    .key
+                    .as_ref()
+                    .filter(|_| !self.sending.is_key_from_environment),
+                headers: None,
+            };
+            let response = build(reduced).send().await?;
+            if !self.sending.gate.open_if_refused(response.status()) {
+                return Ok(response);
+            }
+        }
+
+        build(self.all_secrets()).send().await
+    }
+
+    pub(super) fn all_secrets(&self) -> RequestSecrets<'_> {
+        RequestSecrets {
+            url: &self.url,
+            key: self.key.as_ref(),
+            headers: Some(&self.headers),
+        }
+    }
+
+    fn withholds_secrets(&self) -> bool {
+        let has_any = self.sending.is_key_from_environment || !self.headers.as_map().is_empty();
+        has_any && !self.sending.gate.is_open()
+    }
+
+    /// Returns a warning if a key now goes to the server without encryption.
+    pub(super) fn eavesdropping_warning(&self) -> Option<String> {
+        let has_key_file = self.key.is_some() && !self.sending.is_key_from_environment;
+        let sends_key = has_key_file || (self.has_key() && !self.withholds_secrets());
+        if !sends_key || !self.url.is_open_to_eavesdroppers() {
+            return None;
+        }
+
+        let name = &self.name;
+        Some(format!(
+            "the key of endpoint `{name}` is sent unencrypted, because its URL starts with `http://`"
+        ))
+    }
+}
+
+impl RequestSecrets<'_> {
     /// Adds the key and the user's headers to a request. As in the vendors' clients, the user's headers replace any others
     /// of the same name.
-    pub(super) fn authorize(&self, request: RequestBuilder) -> RequestBuilder {
-        let request = match &self.key {
+    pub(super) fn authorize(self, request: RequestBuilder) -> RequestBuilder {
+        let request = match self.key {
             Some(key) if self.url.has_api_version() => request.header(AZURE_KEY_HEADER, key.plain()),
             Some(key) => request.header(AUTHORIZATION, key.bearer()),
             None => request,
         };
-        request.headers(self.headers.as_map().clone())
+        match self.headers {
+            Some(headers) => request.headers(headers.as_map().clone()),
+            None => request,
+        }
     }
 }
 
@@ -276,6 +351,10 @@ pub fn with_keys(
         api,
     } in servers
     {
+        let sending = SecretSending {
+            gate: url.secret_gate(),
+            is_key_from_environment: matches!(key, Some(KeySource::Variable(_))),
+        };
         let key = match key {
             None => None,
             Some(KeySource::Variable(variable_name)) => {
@@ -302,6 +381,7 @@ pub fn with_keys(
             key,
             headers,
             api: *api,
+            sending,
         };
         warn_about_key(&endpoint, &mut warnings);
         endpoints.push(endpoint);
@@ -322,7 +402,7 @@ fn read_headers(
     })
 }
 
-/// Adds a warning if others can read the endpoint's key on its way, and one if a header replaces it.
+/// Warns if others can read the endpoint's key on its way, if its headers are withheld, and if one replaces the key.
 fn warn_about_key(endpoint: &Endpoint, warnings: &mut Vec<String>) {
     let Endpoint {
         name,
@@ -332,10 +412,12 @@ fn warn_about_key(endpoint: &Endpoint, warnings: &mut Vec<String>) {
         ..
     } = endpoint;
 
-    if endpoint.has_key() && url.is_open_to_eavesdroppers() {
+    warnings.extend(endpoint.eavesdropping_warning());
+    // A gateway may answer without its headers, but with another model.
+    if endpoint.withholds_secrets() && !headers.as_map().is_empty() {
         warnings.push(format!(
-            "the key of endpoint `{name}` is sent unencrypted, because its URL starts with \
-             `http://`"
+            "your headers are sent to endpoint `{name}` only once it refuses a request without them, because its \
+             URL starts with `http://`"
         ));
     }
 
@@ -445,9 +527,11 @@ mod tests {
                 url: url.parse().unwrap(),
                 key: Some(ApiKey::parse("sk-1").unwrap()),
                 headers: CustomHeaders::default(),
+                sending: Default::default(),
                 api: ApiFormat::Chat,
             };
             let request = endpoint
+                .all_secrets()
                 .authorize(reqwest::Client::new().get("http://h"))
                 .build()
                 .unwrap();

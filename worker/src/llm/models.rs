@@ -254,6 +254,7 @@ mod tests {
                 url: url.parse().unwrap(),
                 key: None,
                 headers: CustomHeaders::default(),
+                sending: Default::default(),
                 api,
             });
             let mut models =
@@ -284,6 +285,7 @@ mod tests {
                 url: url.parse().unwrap(),
                 key: None,
                 headers: CustomHeaders::default(),
+                sending: Default::default(),
                 api: ApiFormat::Chat,
             })
         };

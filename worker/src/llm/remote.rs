@@ -12,6 +12,7 @@
 //! Invariants: only complete answers are returned, and error messages never contain a key, an address or a prompt.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use active_call::ActiveCall;
@@ -122,6 +123,8 @@ pub struct RemoteModel {
     unusable: watch::Sender<Option<KeyRefusal>>,
     /// When the last warning about failing calls was logged.
     warned: Mutex<Option<Instant>>,
+    /// Whether the user has been told that the key is sent unencrypted.
+    has_key_warning: AtomicBool,
     /// The request metrics of this endpoint.
     pub calls: EndpointMetrics,
 }
@@ -130,6 +133,7 @@ impl RemoteModel {
     /// Creates the client for an endpoint.
     pub fn new(endpoint: Endpoint, http: Client, options: CallOptions) -> Self {
         Self {
+            has_key_warning: endpoint.eavesdropping_warning().is_some().into(),
             endpoint,
             http,
             options,
@@ -146,7 +150,7 @@ impl RemoteModel {
         self.endpoint.secrets()
     }
 
-    /// Whether calls carry a key.
+    /// Whether the endpoint has a key, even if it is withheld so far.
     pub(crate) fn has_key(&self) -> bool {
         self.endpoint.has_key()
     }
@@ -294,6 +298,15 @@ impl RemoteModel {
         }
     }
 
+    /// Warns once if the server has asked for a key that was withheld at first.
+    fn warn_of_released_key(&self) {
+        if let Some(warning) = self.endpoint.eavesdropping_warning()
+            && !self.has_key_warning.swap(true, Ordering::Relaxed)
+        {
+            print_message(Message::warning(warning));
+        }
+    }
+
     /// Returns a note for the user if the server truncated the prompt, or `None` if it read the entire prompt.
     fn remark_on_cut_prompt(&self, call: &ModelCall, usage: Option<Usage>) -> Option<Remark> {
         let usage = usage.filter(|usage| prompt_loss::is_cut(&call.messages, *usage))?;
@@ -342,7 +355,9 @@ pub struct GatedModel<'a, G> {
 impl<G: CallGate> LanguageModel for GatedModel<'_, G> {
     async fn call(&self, call: &ModelCall) -> Result<ModelReply, CallError> {
         let mut active = ActiveCall::new(self.model, call);
-        let mut reply = active.run(&self.gate).await?;
+        let reply = active.run(&self.gate).await;
+        self.model.warn_of_released_key();
+        let mut reply = reply?;
 
         if ollama::has_answered(active.expected(), &reply) {
             self.model.note_small_context(call, &mut reply).await;

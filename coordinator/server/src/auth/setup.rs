@@ -17,6 +17,7 @@ use super::authenticator::Authenticator;
 use super::certificates::{TlsFiles, authority, server_files};
 use super::credentials::{CredentialEntry, CredentialList};
 use super::host::{HostAddresses, unique};
+use super::local_users::AdmittedUsers;
 use super::security_dir::{SecurityDir, damaged, io, read_if_exists, write_private};
 use super::shared::{CredentialSource, CredentialsLock};
 use super::tls::ReloadableTlsAcceptor;
@@ -29,7 +30,7 @@ const CONNECTION_INFO: &str = "reach.json";
 pub struct SecurityOptions {
     /// Whether to require TLS and credentials even on a local address.
     pub secure: bool,
-    /// Whether other hosts may connect without encryption or credentials.
+    /// Whether other hosts and users may connect without encryption or credentials.
     pub insecure: bool,
     /// The names and addresses by which other hosts reach this one.
     pub names: Vec<String>,
@@ -89,9 +90,11 @@ impl ConnectionInfo {
     }
 }
 
-/// A coordinator's access control and encryption. Both are disabled by default.
+/// A coordinator's access control and encryption. By default, it serves its own user without encryption.
 #[derive(Clone, Debug, Default)]
 pub struct ServerSecurity {
+    /// The users of this host who may connect.
+    pub users: AdmittedUsers,
     /// Authenticates requests. `None` if no credential is required.
     pub authenticator: Option<Authenticator>,
     /// Encrypts connections.
@@ -151,7 +154,15 @@ impl ServerSecurity {
         let had_credentials = previous.as_ref().is_some_and(|info| !info.addresses.is_empty());
         let mode = mode(options, is_local, had_credentials || dir.credentials().exists());
         if mode == SecurityMode::Open {
-            return Ok(Self::default());
+            let users = if options.insecure {
+                AdmittedUsers::All
+            } else {
+                AdmittedUsers::Own
+            };
+            return Ok(Self {
+                users,
+                ..Self::default()
+            });
         }
 
         let lock = source.lock()?;
@@ -201,6 +212,7 @@ impl ServerSecurity {
             .expect("the coordinator has at least the address on which it listens");
         let authenticator = Authenticator::start(&credentials)?;
         Ok(Self {
+            users: AdmittedUsers::All,
             authenticator: Some(authenticator),
             tls,
             reached: Some((address, dir.access_dir())),

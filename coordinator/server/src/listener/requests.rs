@@ -1,4 +1,4 @@
-//! Checks the protocol and the credential of each request, and passes it to its service, with a timeout.
+//! Checks the sender, the protocol and the credential of each request, and passes it to its service, with a timeout.
 
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ const LOG_TARGET: &str = "roundhouse_coordinator::server::listener::requests";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 /// The method through which a worker joins. Its handler checks the protocol.
 const LINK: &str = "/roundhouse.v1.Link/Link";
+/// The health check, which reveals nothing about a run.
+const HEALTH: &str = "/roundhouse.v1.ControlPlane/Health";
 /// The streaming methods, whose handlers apply their own timeouts.
 const STREAMS: [&str; 3] = [
     LINK,
@@ -39,13 +41,15 @@ pub(super) enum PeerKind {
     Browsers,
 }
 
-/// The request handler shared by all connections.
+/// Handles the requests of a connection.
 #[derive(Clone)]
 pub(super) struct RequestHandler {
     pub(super) routes: Routes,
     pub(super) peers: PeerKind,
     /// Authenticates requests. `None` if no credential is required.
     pub(super) authenticator: Option<Authenticator>,
+    /// The answer to every request except the health check, if the peer's user is not admitted.
+    pub(super) user_refusal: Option<Status>,
 }
 
 impl RequestHandler {
@@ -55,6 +59,14 @@ impl RequestHandler {
         connection: ConnectionGuard,
         mut request: Request<Incoming>,
     ) -> Result<Response<Body>, !> {
+        if let Some(refusal) = self.user_refusal {
+            if request.uri().path() == HEALTH {
+                // The connection does not count as in use, so it is closed in time.
+                return self.routes.oneshot(request).await;
+            }
+            return Ok(refusal.into_http());
+        }
+
         // This comes before the credential, whose rights are unknown for the methods of another release.
         if self.peers == PeerKind::Programs && request.uri().path() != LINK {
             let release = protocol::release_in(request.headers());

@@ -10,10 +10,10 @@ const HEADING: &str = "Security";
 /// Options for access control and encryption.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SecurityArgs {
-    /// Require TLS and credentials even on a local address; other addresses require them by default
+    /// Require TLS and credentials even on a local address, so that other users of this host can be given access
     #[arg(long, conflicts_with = "insecure", help_heading = HEADING)]
     pub secure: bool,
-    /// Accept connections from other hosts without encryption or credentials
+    /// Accept connections from other hosts and users without encryption or credentials
     #[arg(long, help_heading = HEADING)]
     pub insecure: bool,
     /// Name or address that other hosts use to reach this one; repeatable [default: the host name, and its address if

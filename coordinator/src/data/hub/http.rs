@@ -14,6 +14,7 @@ use std::time::Duration;
 use reqwest::header::{ACCEPT_ENCODING, AUTHORIZATION, HeaderValue, RANGE};
 use reqwest::{Method, Response, StatusCode, Url, redirect};
 use roundhouse_runtime::backoff::Backoff;
+use roundhouse_runtime::secret_gate::SecretGate;
 use roundhouse_text::line::one_line;
 use roundhouse_text::quote::quoted;
 use serde::Deserialize;
@@ -68,13 +69,14 @@ pub(super) struct CommitListing {
     pub(super) files: Vec<String>,
 }
 
-/// The HTTP client. It sends the token only to the hub's own scheme, host and port.
+/// The HTTP client. It sends the token only to the hub's own scheme, host and port, and only through its gate.
 pub(super) struct HubClient {
     /// The underlying client. It is created on first use, so that a host without CA certificates can still use its
     /// cache.
     http: OnceLock<reqwest::Client>,
     endpoint: Url,
     authorization: Option<HeaderValue>,
+    gate: SecretGate,
     pub(super) is_offline: bool,
     pub(super) retries: RetryPolicy,
 }
@@ -83,6 +85,7 @@ impl HubClient {
     pub(super) fn new(endpoint: Url, authorization: Option<HeaderValue>, hub: &Hub) -> Self {
         Self {
             http: OnceLock::new(),
+            gate: SecretGate::for_server(&endpoint),
             endpoint,
             authorization,
             is_offline: hub.is_offline,
@@ -177,8 +180,10 @@ impl HubClient {
             let mut request = http
                 .request(method.clone(), next.clone())
                 .header(ACCEPT_ENCODING, "identity");
-            if let Some(authorization) = &self.authorization
-                && is_of_hub
+            let token = self.authorization.as_ref().filter(|_| is_of_hub);
+            let is_withheld = token.is_some() && !self.gate.is_open();
+            if let Some(authorization) = token
+                && !is_withheld
             {
                 request = request.header(AUTHORIZATION, authorization.clone());
             }
@@ -186,6 +191,9 @@ impl HubClient {
                 request = request.header(RANGE, format!("bytes={from}-"));
             }
             let mut response = request.send().await.map_err(|error| transport(url, error))?;
+            if is_withheld && self.gate.open_if_refused(response.status()) {
+                continue;
+            }
 
             // For a large file, the hub puts the metadata in its redirect response. The storage host returns a
             // different `ETag`.

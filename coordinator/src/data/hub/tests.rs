@@ -347,6 +347,23 @@ fn snapshot_without_file_list_is_completed_online() {
 }
 
 #[test]
+fn plain_mirror_gets_the_token_once_it_refuses() {
+    let mut world = HubFixture::new();
+    // This address counts as another host, but leads to loopback.
+    world.hub.endpoint = world.mock.url().replace("127.0.0.1", "0.0.0.0");
+    world.hub.token = Some("secret".to_owned());
+
+    assert_eq!(world.read_at(COMMIT, &[SMALL]), Ok(vec![b"hello\n".to_vec()]));
+    let requests = world.mock.take_requests();
+    assert!(!requests[0].ends_with(" token"), "{requests:?}");
+
+    world.mock.require_token("secret");
+    assert_eq!(world.read_large(), Ok(()));
+    let head = format!("HEAD /datasets/{REPOSITORY}/resolve/{COMMIT}/{LARGE}");
+    assert_eq!(world.mock.take_requests()[..2], [head.clone(), head + " token"]);
+}
+
+#[test]
 fn token_is_sent_only_to_hub() {
     let mut world = HubFixture::new();
     world.mock.require_token("secret");

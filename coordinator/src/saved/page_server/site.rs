@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::header::{ACCEPT_LANGUAGE, CONTENT_TYPE, COOKIE, SET_COOKIE};
+use axum::http::header::{ACCEPT_LANGUAGE, CONTENT_TYPE, SET_COOKIE};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 use url::form_urlencoded;
 
 use super::catalogue::{self, RunGroup, directory_named, in_progress, owner_of};
+use super::visitors::cookie;
 use crate::client::live::{LivePoller, LiveRun, LiveStatus};
 use crate::client::live_tables;
 use crate::saved::runs::library::RunLibrary;
@@ -455,12 +456,7 @@ fn frame(uri: &Uri, headers: &HeaderMap) -> (PageContext, Option<ReportLanguage>
 
 /// Returns the language that the user chose on an earlier page.
 fn cookie_language(headers: &HeaderMap) -> Option<ReportLanguage> {
-    let cookies = headers.get(COOKIE)?.to_str().ok()?;
-    let (_, lang) = cookies
-        .split(';')
-        .filter_map(|cookie| cookie.trim().split_once('='))
-        .find(|(name, _)| *name == LANGUAGE_COOKIE)?;
-    lang.parse().ok()
+    cookie(headers, LANGUAGE_COOKIE)?.parse().ok()
 }
 
 fn browser_language(headers: &HeaderMap) -> ReportLanguage {

@@ -13,6 +13,8 @@ use tokio::net::{TcpStream, UnixStream, lookup_host};
 use tokio_rustls::TlsConnector;
 use tonic::transport::Uri;
 
+use super::KEEPALIVE;
+use super::coordinator_user::CoordinatorUser;
 use super::fault::ConnectFailure;
 use crate::address::CoordinatorAddress;
 
@@ -20,6 +22,8 @@ use crate::address::CoordinatorAddress;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the coordinator's first bytes.
 const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the only coordinator may take to accept a connection. An unanswered ping ends a connection in the same time.
+const ACCEPT_TIMEOUT: Duration = KEEPALIVE.saturating_mul(2);
 /// The size of the read buffer for the coordinator's first bytes. Larger reads bypass the buffer.
 const FIRST_READ_BYTES: usize = 256;
 /// The maximum number of resolved addresses to try per host name.
@@ -35,13 +39,23 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> ClientIo for T {}
 pub(super) struct FailoverConnector {
     addresses: Vec<CoordinatorAddress>,
     tls: Option<Arc<ClientConfig>>,
+    user: CoordinatorUser,
     last: AtomicUsize,
 }
 
 impl FailoverConnector {
-    pub(super) fn new(addresses: Vec<CoordinatorAddress>, tls: Option<Arc<ClientConfig>>) -> Arc<Self> {
+    pub(super) fn new(
+        addresses: Vec<CoordinatorAddress>,
+        tls: Option<Arc<ClientConfig>>,
+        user: CoordinatorUser,
+    ) -> Arc<Self> {
         let last = AtomicUsize::new(0);
-        Arc::new(Self { addresses, tls, last })
+        Arc::new(Self {
+            addresses,
+            tls,
+            user,
+            last,
+        })
     }
 
     pub(super) async fn connect(self: Arc<Self>) -> Result<ConnectionIo, ConnectFailure> {
@@ -101,33 +115,37 @@ impl FailoverConnector {
             address: address.to_string(),
             source,
         };
-        let timed_out = || unreachable(io::Error::new(io::ErrorKind::TimedOut, "no answer in time"));
 
-        let connecting = async {
-            match address {
-                CoordinatorAddress::Unix(path) => {
-                    let stream = UnixStream::connect(path).await.map_err(unreachable)?;
-                    Ok(Box::new(stream) as Box<dyn ClientIo>)
-                }
-                CoordinatorAddress::Http(uri) => {
-                    let stream = tcp(uri).await.map_err(unreachable)?;
-                    Ok(Box::new(stream) as Box<dyn ClientIo>)
-                }
-                CoordinatorAddress::Https(uri) => {
-                    let config = self.tls.as_ref().expect("made for addresses that are encrypted");
-                    let name = server_name(uri).map_err(unreachable)?;
-                    let stream = tcp(uri).await.map_err(unreachable)?;
-                    tls_handshake(config, name, stream)
-                        .await
-                        .map_err(|error| ConnectFailure::from_tls_error(&address.to_string(), error))
-                }
+        match address {
+            CoordinatorAddress::Unix(path) => {
+                let stream = in_time(UnixStream::connect(path)).await.map_err(unreachable)?;
+                Ok(Box::new(stream))
             }
-        };
-
-        tokio::time::timeout(CONNECT_TIMEOUT, connecting)
-            .await
-            .map_err(|_| timed_out())?
+            CoordinatorAddress::Http(uri) => {
+                let stream = in_time(tcp(uri)).await.map_err(unreachable)?;
+                let patience = match self.addresses.len() {
+                    1 => ACCEPT_TIMEOUT,
+                    _ => FIRST_READ_TIMEOUT,
+                };
+                self.user.check(address, &stream, patience).await?;
+                Ok(Box::new(stream))
+            }
+            CoordinatorAddress::Https(uri) => {
+                let config = self.tls.as_ref().expect("made for addresses that are encrypted");
+                let name = server_name(uri).map_err(unreachable)?;
+                let connecting = async { tls_handshake(config, name, tcp(uri).await?).await };
+                in_time(connecting)
+                    .await
+                    .map_err(|error| ConnectFailure::from_tls_error(&address.to_string(), error))
+            }
+        }
     }
+}
+
+async fn in_time<T>(connecting: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    tokio::time::timeout(CONNECT_TIMEOUT, connecting)
+        .await
+        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "no answer in time"))?
 }
 
 /// Encrypts a connection, and gives the server time to reject the client's certificate.

@@ -347,6 +347,14 @@ impl<'a> ActiveCall<'a> {
                     return Err(self.out_of_room(bound, message));
                 }
             }
+            // The user has not chosen this limit, and the server may be rejecting just that.
+            Some(RefusalKind::Lasting)
+                if fault.cause() == ErrorCause::Refusal
+                    && let Some(range) = call.raised_range()
+                    && sent > range.low =>
+            {
+                self.room.step_down(sent, range.low);
+            }
             // Retry without streaming, because the end of a non-streamed response is unambiguous even without a
             // `finish_reason`. Do so for this call only, because non-streamed responses are slow to start, and some
             // proxies close a connection after a minute of silence.

@@ -147,6 +147,15 @@ pub(super) struct AnswerBuilder {
     pub(super) is_over: bool,
 }
 
+impl ServerAnswer {
+    /// Whether the answer ends normally, has no content, and counts no token of the prompt. No model has seen such a
+    /// request: a relay sends this when the server behind it has failed.
+    pub(super) fn is_blank_without_prompt(&self) -> bool {
+        let is_blank = self.text.is_empty() && self.reasoning.is_none() && self.tool_calls.is_empty();
+        is_blank && self.finish == FinishReason::Stop && self.usage.is_some_and(|usage| usage.total() == 0)
+    }
+}
+
 impl AnswerBuilder {
     /// The size of the answer so far.
     pub(super) fn bytes(&self) -> usize {

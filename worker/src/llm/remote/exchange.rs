@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, Response};
+use roundhouse_proto::ApiFormat;
 use roundhouse_proto::link::OutputVisibility;
 use roundhouse_runtime::certificate::certificate_remedy;
 use serde_json::Value;
@@ -40,7 +41,8 @@ pub(super) async fn exchange(
     progress: &AnswerProgress,
     server: &ServerActivity,
 ) -> Result<ServerAnswer, RequestFailure> {
-    receive(request.to_http(http).send(), request, timeouts, progress, server).await
+    let response = request.endpoint.send(|secrets| request.to_http(http, secrets));
+    receive(response, request, timeouts, progress, server).await
 }
 
 /// Waits for the response to a request, and reads the answer from it.
@@ -81,6 +83,11 @@ pub(super) async fn receive(
     } else {
         streamed(response, request, wait, progress).await?
     };
+
+    // A base model may well stop at once.
+    if answer.is_blank_without_prompt() && request.api() != ApiFormat::Completions {
+        return Err(RequestFailure::Blank);
+    }
 
     answer.model.read_headers(&headers, &request.call.model);
     answer.find_reasoning_in_total(request.call.prompt_tokens());

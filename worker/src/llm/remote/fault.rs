@@ -36,6 +36,8 @@ pub(super) enum RequestFailure {
     InAnswer(ServerRefusal),
     /// The server aborted the answer because of an internal failure.
     BrokenOff { reason: String },
+    /// The answer is empty, and the server has counted no token of the prompt.
+    Blank,
     /// The answer has no finish reason.
     NoReason,
     /// The answer did not grow within this time, which `flag` sets.
@@ -117,6 +119,7 @@ impl RequestFailure {
             | Self::Truncated
             | Self::Unreadable { .. }
             | Self::BrokenOff { .. }
+            | Self::Blank
             | Self::NoReason => (ErrorClass::Passing, RequestOutcome::Broken),
             Self::Silent { .. } | Self::Paused => (ErrorClass::Passing, RequestOutcome::TimedOut),
             // A retry would produce the same kind of answer and be charged again.
@@ -177,6 +180,9 @@ impl RequestFailure {
                 format!("an error in the middle of the answer: {}", refusal.text(conceal))
             }
             Self::BrokenOff { reason } => format!("the server aborted the answer (`{reason}`)"),
+            Self::Blank => {
+                "the answer is empty, and the server has counted no token of the prompt".to_owned()
+            }
             Self::NoReason => "the answer ended without a `finish_reason`".to_owned(),
             Self::Silent { after, flag } => format!(
                 "no token arrived for {} s, the limit of `{flag}`",

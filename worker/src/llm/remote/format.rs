@@ -20,7 +20,7 @@ use super::RequestFailure;
 use super::answer::AnswerBuilder;
 use super::request::ModelRequest;
 use crate::llm::ConversationMessage;
-use crate::llm::endpoint::Endpoint;
+use crate::llm::endpoint::RequestSecrets;
 use crate::llm::relayed::{RawFields, raw};
 
 /// Fields of a JSON object.
@@ -37,8 +37,8 @@ pub(super) trait WireFormat: Sync {
     }
 
     /// Adds the endpoint's key, and the other headers that the API requires.
-    fn headers(&self, request: RequestBuilder, endpoint: &Endpoint) -> RequestBuilder {
-        endpoint.authorize(request)
+    fn headers(&self, request: RequestBuilder, secrets: RequestSecrets<'_>) -> RequestBuilder {
+        secrets.authorize(request)
     }
 
     /// Writes the fields that contain the prompt.

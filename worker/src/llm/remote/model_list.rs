@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use reqwest::{Client, RequestBuilder, Response};
+use reqwest::{Client, Response};
 use roundhouse_runtime::endpoint::BaseUrl;
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -95,7 +95,8 @@ pub(super) async fn server_details(http: &Client, endpoint: &Endpoint, route: &s
     let mut url = endpoint.url.join("/");
     url.set_path(&format!("{}{route}", url.path().trim_end_matches("v1/")));
 
-    match send(endpoint.authorize(http.get(url))).await {
+    let request = endpoint.send(|secrets| secrets.authorize(http.get(url.clone())));
+    match send(request).await {
         Ok(Some(response)) => read_json(response).await.unwrap_or_default(),
         Ok(None) | Err(_) => Value::Null,
     }
@@ -125,9 +126,12 @@ async fn current_list(http: &Client, endpoint: &Endpoint) -> Option<Vec<ListedMo
     Some(read_list(response).await.unwrap_or_default())
 }
 
-fn request_for_list(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> RequestBuilder {
+async fn request_for_list(http: &Client, endpoint: &Endpoint, url: &BaseUrl) -> reqwest::Result<Response> {
     let format = format::for_api(endpoint.api);
-    format.headers(http.get(url.join(format.models_path())), endpoint)
+    let url = url.join(format.models_path());
+    endpoint
+        .send(|secrets| format.headers(http.get(url.clone()), secrets))
+        .await
 }
 
 /// Returns the models that a server lists. The result is empty if the server has no model list or the API key is not
@@ -176,8 +180,10 @@ async fn read_json(mut response: Response) -> Option<Value> {
 }
 
 /// Sends a request. Returns `None` on a timeout or a broken connection, and fails if there is no connection at all.
-async fn send(request: RequestBuilder) -> Result<Option<Response>, RequestFailure> {
-    let Ok(sent) = timeout(REQUEST_TIMEOUT, request.send()).await else {
+async fn send(
+    request: impl Future<Output = reqwest::Result<Response>>,
+) -> Result<Option<Response>, RequestFailure> {
+    let Ok(sent) = timeout(REQUEST_TIMEOUT, request).await else {
         return Ok(None);
     };
     let response = match sent.map_err(send_fault) {

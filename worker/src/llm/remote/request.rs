@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::adaptation::{FEW_STOPS, OptionalParameter, RequestAdaptation};
 use super::format::{self, JsonFields, WireFormat};
 use super::identity::ExpectedModel;
-use crate::llm::endpoint::Endpoint;
+use crate::llm::endpoint::{Endpoint, RequestSecrets};
 use crate::llm::protocol::PREFILL_OPTION;
 use crate::llm::relayed::{RawFields, raw};
 use crate::llm::{CallKind, ModelCall};
@@ -115,7 +115,7 @@ impl<'a> ModelRequest<'a> {
     }
 
     /// Builds the HTTP request.
-    pub(super) fn to_http(&self, http: &Client) -> RequestBuilder {
+    pub(super) fn to_http(&self, http: &Client, secrets: RequestSecrets<'_>) -> RequestBuilder {
         let accepted = if self.is_stream() {
             "text/event-stream"
         } else {
@@ -127,7 +127,7 @@ impl<'a> ModelRequest<'a> {
             .header(CONTENT_TYPE, "application/json")
             .header(ACCEPT, accepted)
             .body(self.body_text());
-        self.format().headers(request, self.endpoint)
+        self.format().headers(request, secrets)
     }
 
     /// Serializes the body. The fields of an external method override those of the run.

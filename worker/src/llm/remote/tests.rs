@@ -60,6 +60,7 @@ fn endpoint(url: &str) -> Endpoint {
         url: url.parse().unwrap(),
         key: Some(ApiKey::parse(KEY).unwrap()),
         headers: CustomHeaders::default(),
+        sending: Default::default(),
         api: ApiFormat::Chat,
     }
 }

@@ -7,7 +7,7 @@ use roundhouse_runtime::endpoint::ANTHROPIC_ENDPOINT;
 use serde_json::{Value, json};
 
 use super::{JsonFields, WireFormat, items, message_of, relay, set, text};
-use crate::llm::endpoint::Endpoint;
+use crate::llm::endpoint::RequestSecrets;
 use crate::llm::relayed::RawFields;
 use crate::llm::remote::RequestFailure;
 use crate::llm::remote::adaptation::OptionalParameter;
@@ -39,15 +39,15 @@ impl WireFormat for MessagesFormat {
         "/v1/models"
     }
 
-    fn headers(&self, request: RequestBuilder, endpoint: &Endpoint) -> RequestBuilder {
+    fn headers(&self, request: RequestBuilder, secrets: RequestSecrets<'_>) -> RequestBuilder {
         let request = request.header("anthropic-version", VERSION);
 
         // Older Anthropic clients send the key in this header, and some third-party servers look only there.
-        let request = match &endpoint.key {
-            Some(key) if !endpoint.url.is_at(ANTHROPIC_ENDPOINT) => request.header("x-api-key", key.plain()),
+        let request = match secrets.key {
+            Some(key) if !secrets.url.is_at(ANTHROPIC_ENDPOINT) => request.header("x-api-key", key.plain()),
             Some(_) | None => request,
         };
-        endpoint.authorize(request)
+        secrets.authorize(request)
     }
 
     fn write_prompt(&self, request: &ModelRequest<'_>, fields: &mut JsonFields) {

@@ -7,6 +7,7 @@ use serde_json::json;
 use strum::VariantArray;
 
 use super::*;
+use crate::llm::endpoint::Endpoint;
 use crate::llm::headers::CustomHeaders;
 use crate::llm::key::ApiKey;
 use crate::llm::remote::adaptation::OptionalParameter;
@@ -20,6 +21,7 @@ fn endpoint(api: ApiFormat, url: &str) -> Endpoint {
         url: url.parse().unwrap(),
         key: Some(ApiKey::parse("k").unwrap()),
         headers: CustomHeaders::default(),
+        sending: Default::default(),
         api,
     }
 }

@@ -6,6 +6,7 @@
 //! - If it is about one of those two bounds, but its numbers cannot be read, the call gets the next lower power of two.
 //! - If it is unknown, but mentions tokens or the request's size, the call gets the next lower power of two too, but never
 //!   less than the limit of a plain run.
+//! - If it gives no clue, only a limit that the run itself has raised is lowered, in the same steps.
 
 use roundhouse_proto::{KeyRefusalCause, Remark, Sampling, TokenBound};
 
@@ -39,6 +40,7 @@ pub(in crate::llm::remote) struct TokenRoom {
     tokens: u32,
     times_lowered: u32,
     lowered_by: Option<RoomBound>,
+    was_rejected: bool,
 }
 
 /// What has lowered the `max_tokens` of one call.
@@ -57,6 +59,7 @@ impl TokenRoom {
             tokens,
             times_lowered: 0,
             lowered_by: None,
+            was_rejected: false,
         }
     }
 
@@ -94,6 +97,15 @@ impl TokenRoom {
         self.times_lowered += 1;
         self.lowered_by = bound;
         true
+    }
+
+    /// Takes the next lower power of two, but at least `floor`, after a request for `sent` tokens was rejected without a
+    /// reason. The first time, the limit stays, because a relay may reject a request once by chance.
+    pub(in crate::llm::remote) fn step_down(&mut self, sent: u32, floor: u32) {
+        if std::mem::replace(&mut self.was_rejected, true) {
+            self.tokens = power_of_two_below(sent).max(floor);
+            self.lowered_by = Some(RoomBound::Unknown);
+        }
     }
 
     /// Tells the user why the limit was lowered, if it was.

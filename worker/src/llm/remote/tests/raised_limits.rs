@@ -241,3 +241,26 @@ async fn answer_that_a_quota_has_cut_off_is_not_drawn_again() {
     }
     assert_eq!(limits_sent(&server), [HIGH, 65_536]);
 }
+
+#[tokio::test]
+async fn rejection_without_a_reason_lowers_only_a_raised_limit() {
+    let rejection = || ScriptedResponse::refusal(400, "invalid_request", "Bad request.");
+
+    let server = allowing(40_000, rejection);
+    let reply = model(&server.url(), call_options())
+        .call(&raised_from(LOW))
+        .await
+        .unwrap();
+    let bound = TokenBound::Unknown;
+    assert_eq!(reply.remarks, [Remark::LoweredToFit { bound }]);
+    assert_eq!(limits_sent(&server), [HIGH, HIGH, 65_536, FORMER]);
+
+    for (call, sent) in [
+        (raised_from(FORMER), &[HIGH, HIGH, 65_536, FORMER][..]),
+        (ask().with_limit(HIGH), &[HIGH]),
+    ] {
+        let server = allowing(0, rejection);
+        assert!(model(&server.url(), call_options()).call(&call).await.is_err());
+        assert_eq!(limits_sent(&server), sent);
+    }
+}
