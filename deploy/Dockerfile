@@ -36,7 +36,7 @@ FROM ${BASE_IMAGE} AS base
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends ca-certificates tzdata \
  && rm -rf /var/lib/apt/lists/* \
- && install -d -m 1777 /data /baseline_outputs
+ && install -d -m 1777 /data /baseline_outputs /access/worker /access/admin
 VOLUME /data
 USER 1000:1000
 

@@ -1,29 +1,27 @@
 # An overlay for docker-compose.yml (`COMPOSE_FILE` in `.env`), for workers and clients on other hosts. It publishes the
-# coordinator's port, encrypts all traffic and requires a credential from every peer. README.md explains how to copy the
-# access files from the coordinator's first start into `access`.
+# coordinator's port, and gives each service its access file from the directory `access`. README.md explains how to copy
+# those files from the coordinator's first start.
 
 services:
   coordinator:
     command: start --listen 0.0.0.0:7717 --tls-name coordinator,${COORDINATOR_HOST:-localhost}
-    environment:
-      ROUNDHOUSE_COORDINATOR: https://coordinator:7717
-      ROUNDHOUSE_ACCESS: /data/coordinator/security/access/admin.access
     ports: ["${PORT:-7717}:7717"]
     networks: [fleet, outside]
-    healthcheck:
-      test: [CMD, coordinator, health, --coordinator, "https://127.0.0.1:7717"]
+
+  access:
+    entrypoint: ["true"]
 
   gen: &worker
     environment:
-      ROUNDHOUSE_COORDINATOR: ${COORDINATOR:-https://coordinator:7717}
-      ROUNDHOUSE_ACCESS: /run/access/worker.access
-    volumes: ["${ACCESS:-./access}:/run/access:ro"]
+      ROUNDHOUSE_ACCESS: /run/worker.access
+    volumes:
+      - {type: bind, source: "${ACCESS:-./access}/worker.access", target: /run/worker.access, read_only: true}
     networks: [fleet, outside]
 
   eval: *worker
 
   submit:
     environment:
-      ROUNDHOUSE_COORDINATOR: ${COORDINATOR:-https://coordinator:7717}
-      ROUNDHOUSE_ACCESS: /run/access/client.access
-    volumes: ["${ACCESS:-./access}:/run/access:ro"]
+      ROUNDHOUSE_ACCESS: /run/client.access
+    volumes:
+      - {type: bind, source: "${ACCESS:-./access}/client.access", target: /run/client.access, read_only: true}

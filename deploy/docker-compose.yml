@@ -29,31 +29,61 @@ x-service: &service
     driver: json-file
     options: {max-size: 10m, max-file: "3"}
 
+x-settings: &settings
+  ROUNDHOUSE_COORDINATOR: ${COORDINATOR:-https://coordinator:7717}
+  ROUNDHOUSE_LOG:
+  ROUNDHOUSE_LOG_FORMAT:
+  ROUNDHOUSE_METRICS: ${METRICS:-127.0.0.1:9717}
+  TZ:
+
 services:
   coordinator:
     <<: *service
     image: ${IMAGES:-registry.invalid/roundhouse}/coordinator:${TAG:-latest}
     build: {<<: *build, target: coordinator}
     hostname: coordinator
-    # There is no authentication: only the services in this file can reach the port.
-    command: start --listen 0.0.0.0:7717 --insecure
-    environment: &client
-      ROUNDHOUSE_COORDINATOR: ${COORDINATOR:-http://coordinator:7717}
-      ROUNDHOUSE_LOG:
-      ROUNDHOUSE_LOG_FORMAT:
-      ROUNDHOUSE_METRICS: ${METRICS:-127.0.0.1:9717}
-      TZ:
+    # Every user of the host can reach this port, even in an internal network, so it needs TLS and credentials.
+    command: start --listen 0.0.0.0:7717 --tls-name coordinator
+    environment:
+      <<: *settings
+      ROUNDHOUSE_COORDINATOR: https://coordinator:7717
+      ROUNDHOUSE_ACCESS: /data/coordinator/security/access/admin.access
     security_opt: ["no-new-privileges:true"]
     volumes:
       - data:/data
       - ${OUTPUTS:-./baseline_outputs}:/baseline_outputs
     networks: [fleet]
     healthcheck:
-      test: [CMD, coordinator, health, --coordinator, "http://127.0.0.1:7717"]
+      test: [CMD, coordinator, health, --coordinator, "https://127.0.0.1:7717"]
       interval: 10s
       timeout: 5s
       start_period: 60s
     stop_grace_period: 30s
+
+  # Copies each access file into a volume of its own, and exits. So no other service needs the volume `data`.
+  access:
+    <<: *service
+    image: ${IMAGES:-registry.invalid/roundhouse}/coordinator:${TAG:-latest}
+    restart: "no"
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        security=/data/coordinator/security
+        # The coordinator writes this file after its access files. Loading a large state may take it minutes.
+        timeout 300 sh -c "until [ -f $$security/credentials.json ]; do sleep 0.2; done" ||
+          { echo "error: the coordinator has not started; see its log" >&2; exit 1; }
+        for role in worker admin; do
+          cp "$$security/access/$$role.access" "/access/$$role/new"
+          mv "/access/$$role/new" "/access/$$role/$$role.access"
+        done
+    security_opt: ["no-new-privileges:true"]
+    volumes:
+      - data:/data:ro
+      - worker-access:/access/worker
+      - admin-access:/access/admin
+    network_mode: none
+    depends_on: [coordinator]
 
   gen:
     <<: *service
@@ -63,7 +93,8 @@ services:
     # Methods start here, so relative paths work as they do with `coordinator run` in that directory.
     working_dir: /methods
     environment:
-      <<: *client
+      <<: *settings
+      ROUNDHOUSE_ACCESS: /run/access/worker.access
       ROUNDHOUSE_STOP_TIMEOUT: ${GEN_STOP:-1h}
       OPENAI_API_KEY:
       OPENAI_BASE_URL:
@@ -77,11 +108,13 @@ services:
       NO_PROXY:
     security_opt: ["no-new-privileges:true"]
     volumes:
+      - worker-access:/run/access:ro
       - ${SECRETS:-./secrets}:/run/secrets:ro
       # A mount of a single file would keep the old content after an editor replaces that file.
       - ${METHODS:-./methods}:/methods:ro
     networks: [fleet, outside]
-    depends_on: [coordinator]
+    depends_on: &after-access
+      access: {condition: service_completed_successfully}
     healthcheck: &worker-health
       test: [CMD, worker, health]
       interval: 10s
@@ -95,7 +128,9 @@ services:
     image: ${IMAGES:-registry.invalid/roundhouse}/worker-eval:${TAG:-latest}
     build: {<<: *build, target: worker-eval}
     command: join --role eval ${EVAL_FLAGS:-}
-    environment: *client
+    environment:
+      <<: *settings
+      ROUNDHOUSE_ACCESS: /run/access/worker.access
     # The sandbox needs these options; README.md explains why. Programs have no network access, and their worker can
     # reach only the fleet's network.
     security_opt:
@@ -103,8 +138,10 @@ services:
       - apparmor:unconfined
       - ${PROC_PATHS:-systempaths=unconfined}
       - no-new-privileges:true
+    volumes:
+      - worker-access:/run/access:ro
     networks: [fleet]
-    depends_on: [coordinator]
+    depends_on: *after-access
     healthcheck: *worker-health
     stop_grace_period: ${EVAL_STOP:-1m}
 
@@ -118,7 +155,8 @@ services:
     command: --model reference --wait
     working_dir: /baseline_outputs
     environment:
-      <<: *client
+      <<: *settings
+      ROUNDHOUSE_ACCESS: /run/access/admin.access
       HF_ENDPOINT:
       HF_TOKEN:
       HF_HUB_OFFLINE:
@@ -129,11 +167,13 @@ services:
       TMPDIR: /data
     security_opt: ["no-new-privileges:true"]
     volumes:
+      - admin-access:/run/access:ro
       - downloads:/data
       - ${PROBLEMS:-./problems}:/problems:ro
       - ${OUTPUTS:-./baseline_outputs}:/baseline_outputs
     networks: [fleet, outside]
     depends_on:
+      <<: *after-access
       coordinator: {condition: service_healthy}
 
 networks:
@@ -143,4 +183,6 @@ networks:
 
 volumes:
   data: {}
+  worker-access: {}
+  admin-access: {}
   downloads: {}

@@ -5,10 +5,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use roundhouse_proto::protocol::PROTOCOL;
+use roundhouse_tests::host::AS_OTHER_USER;
 use roundhouse_tests::run_outcome::run_outcome;
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
-use roundhouse_tests::{assert_has, json, shared, wait_until, workspace};
+use roundhouse_tests::{TestDir, assert_has, json, shared, wait_until, workspace};
 
 use super::stack::{ComposeStack, docker};
 
@@ -93,9 +95,39 @@ fn compose_cluster_completes_run_with_isolation() {
     );
 
     // Tests of their own would have to start further clusters.
+    assert_other_users_stay_out(&stack);
     assert_generation_worker_has_its_settings(&stack);
     assert_method_edits_are_measured(&stack);
     assert_benchmark_is_downloaded_once(&stack);
+}
+
+/// The host can reach a container's address, even in an internal network.
+fn assert_other_users_stay_out(stack: &ComposeStack) {
+    let address = stack.address_in("fleet", &stack.container("coordinator"));
+    let place = TestDir::new();
+    let prefix = if rustix::process::geteuid().is_root() {
+        AS_OTHER_USER.join(" ")
+    } else {
+        String::new()
+    };
+    let request = format!(
+        "{prefix} curl --silent --include --insecure --noproxy '*' --max-time 60 --http2 -X POST \
+         -H 'roundhouse-protocol: {PROTOCOL}' https://{address}:7717/roundhouse.v1.ControlPlane/ListRuns"
+    );
+    // That status is UNAUTHENTICATED.
+    assert_has(&place.shell(&request).stdout, "grpc-status: 16");
+
+    for service in ["gen", "eval"] {
+        let search = "find /run /data -name '*.access' -o -name credentials.json";
+        let found = docker(&[
+            "exec",
+            &stack.container(service),
+            "sh",
+            "-c",
+            &format!("{search}; true"),
+        ]);
+        assert_eq!(found, "/run/access/worker.access\n", "{service}");
+    }
 }
 
 fn assert_generation_worker_has_its_settings(stack: &ComposeStack) {
@@ -117,7 +149,7 @@ fn assert_generation_worker_has_its_settings(stack: &ComposeStack) {
 fn assert_benchmark_is_downloaded_once(stack: &ComposeStack) {
     // Only containers that are on the outer network can reach this address.
     let container = stack.container("gen");
-    let address = stack.outer_address(&container);
+    let address = stack.address_in("outside", &container);
     docker(&["exec", "--detach", &container, "python3", "-c", HUB]);
 
     let command = format!(

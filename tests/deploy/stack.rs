@@ -245,10 +245,10 @@ impl ComposeStack {
         self.compose(&["ps", "--quiet", service]).stdout.trim().to_owned()
     }
 
-    /// Returns a container's address in the network that leads outside.
-    pub(crate) fn outer_address(&self, container: &str) -> String {
+    /// Returns a container's address in the network `fleet` or `outside`.
+    pub(crate) fn address_in(&self, network: &str, container: &str) -> String {
         let details: Value = serde_json::from_str(&docker(&["inspect", container])).unwrap();
-        let network = &details[0]["NetworkSettings"]["Networks"][format!("{}_outside", self.project)];
+        let network = &details[0]["NetworkSettings"]["Networks"][format!("{}_{network}", self.project)];
         network["IPAddress"].as_str().unwrap().to_owned()
     }
 
