@@ -33,6 +33,7 @@ impl Records {
             Kind::DoubtfulPackages => (json!({"judge": {"unused_scores": 2}}), "checker gave scores"),
             Kind::LimitedSandbox => (json!({"judge": {"unsupported": ["threads"]}}), "did not support threads"),
             Kind::UncopiedValues => (json!({"samples_uncopied": 2}), "could not be copied"),
+            Kind::UnfinishedSource => (json!({"samples_not_generated": 2}), "had not finished them"),
             Kind::MissingTests => {
                 let only_public = json!({"samples": 8, "of": 8, "lacks_hidden": true, "method_ran": "nothing"});
                 (json!({"test_caveats": {"only_public": only_public}}), "hidden tests are missing")

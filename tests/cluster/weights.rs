@@ -115,3 +115,33 @@ fn run_measures_an_overwritten_checkpoint() {
         assert_eq!(paid_count(&server), paid_so_far, "{}", ran.stderr);
     }
 }
+
+#[test]
+fn resume_refuses_other_weights_at_a_new_address() {
+    let place = TestDir::new();
+    write_sums(&place, 2);
+    let first = server_with("/good");
+    let flags =
+        "--problems sums.jsonl --method direct --model m --sequential --max-tokens 100 --budget-tokens 1";
+    let stopped = place.shell(&format!("coordinator run {flags} --base-url {}", first.url()));
+    assert_code(&stopped, 3);
+
+    let resume_at = |server: &ModelServer, budget: &str| {
+        let flags = format!("--budget-tokens {budget} --base-url {}", server.url());
+        place.shell(&format!(
+            "coordinator run --resume {} {flags}",
+            place.run_dir().display()
+        ))
+    };
+    assert_eq!(paid_count(&first), 1, "{}", stopped.stderr);
+
+    let other = server_with("/poor");
+    let refused = resume_at(&other, "100000");
+    assert_code(&refused, 2);
+    assert_has(&refused.stderr, "would come from two models");
+    assert_eq!(paid_count(&other), 0);
+
+    let moved = server_with("/good");
+    assert_code(&resume_at(&moved, "100000"), 0);
+    assert_eq!(paid_count(&moved), 1);
+}

@@ -201,3 +201,93 @@ fn cluster_repeats_losses_and_gives_the_same_range() {
         "50.00% – 100.00% (1/2), 1 without a verdict",
     );
 }
+
+#[test]
+fn comparison_does_not_count_an_outage_as_refusals() {
+    let place = TestDir::new();
+    let row = |name: &str| {
+        let public = json!({"input": ["1\n"], "output": ["2\n"]});
+        let hidden = json!({"input": ["2\n"], "output": ["4\n"]});
+        json!({"name": name, "description": format!("This is {name}."), "public_tests": public, "private_tests": hidden})
+    };
+    write_rows(&place, "p.jsonl", &["steady", "shaky", "shaky too"].map(row));
+    let server = failing(usize::MAX, 400);
+    let line = format!(
+        "coordinator run --problems p.jsonl --model m --method self-collaboration --tester public --max-rounds 1 \
+         --against-sampling --baseline-samples 2 --lang en --base-url {}",
+        server.url()
+    );
+
+    let ran = place.shell(&line);
+    assert_eq!(ran.code, Some(3), "{ran:#?}");
+    let compared =
+        place.shell("coordinator compare --json baseline_outputs/*/*_self-*/ baseline_outputs/*/*_direct_*/");
+    assert_has(&compared.stdout, "\"without_verdict\"");
+    assert!(
+        !compared.stdout.contains("refused_prompts"),
+        "{}",
+        compared.stdout
+    );
+}
+
+#[test]
+fn blank_reply_that_counts_no_prompt_is_asked_again() {
+    let blank = json!({
+        "choices": [{"message": {"content": ""}, "finish_reason": "stop"}],
+        "usage": {"prompt_tokens": 0, "completion_tokens": 0},
+    });
+    let server = ModelServer::in_sequence([
+        ScriptedResponse::Raw {
+            content_type: "application/json".to_owned(),
+            body: blank.to_string().into(),
+        },
+        ScriptedResponse::text(RIGHT),
+    ]);
+
+    let ran = run(&problems(&["steady"]), &server, "--lang en");
+    assert_eq!(score_lines(&ran.stdout), ["✅ Pass@1: 100.00% (1/1)"]);
+}
+
+#[test]
+fn judging_a_stopped_run_in_part_is_a_caveat() {
+    let place = two_problems();
+    let stopped = run(&place, &losing(0), "--budget-tokens 1");
+    assert_eq!(stopped.code, Some(3), "{stopped:#?}");
+
+    let source = place.run_dir();
+    let judged = place.shell(&format!(
+        "coordinator evaluate --problems p.jsonl --samples {} --partial --lang en",
+        source.display()
+    ));
+    assert_has(&judged.stdout, "Pass@1: 100.00% (1/1)");
+    assert_eq!(summary(&place)["caveats"][0]["kind"], "unfinished_source");
+}
+
+#[test]
+fn every_problem_weighs_the_same_however_many_samples_it_has() {
+    let place = problems(&["easy", "first", "second", "third"]);
+    let mut samples = vec![json!({"task_id": "easy", "solution": "print(4)"}); 5];
+    samples.extend(["first", "second", "third"].map(|id| json!({"task_id": id, "solution": "print(0)"})));
+    write_rows(&place, "s.jsonl", &samples);
+    let arguments = [
+        "evaluate",
+        "--problems",
+        "p.jsonl",
+        "--samples",
+        "s.jsonl",
+        "--lang",
+        "en",
+    ];
+
+    assert_has(&place.coordinator(&arguments).stdout, "Pass@1: 25.00% (5/8)");
+    assert_has(&report(&place.run_dir()), "Pass@1: 25.00% (5/8)");
+    assert_eq!(summary(&place)["pass_at_1"], 25.0);
+
+    let mut fleet = Fleet::start();
+    fleet.join(&["--role", "eval"], &[]);
+    assert_has(
+        &fleet.client_in(place.path(), &arguments).stdout,
+        "Pass@1: 25.00% (5/8)",
+    );
+    assert_has(&fleet.client(&["status", "last"]).stdout, "25.00%");
+}

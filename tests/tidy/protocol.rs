@@ -14,7 +14,7 @@ const PROTOCOLS: [(u64, &str); 2] = [
     ),
     (
         7,
-        "943525f3a2ebb13aa05e229f6c9b172e1650e6dd6d308c407f78f49d2bef34db",
+        "910a3f0c2a834c9d7c8eba00ab490afcc71ccf72b5851ee62f8c374d86f10a62",
     ),
 ];
 

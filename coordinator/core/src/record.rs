@@ -152,6 +152,9 @@ pub struct RunTotals {
     /// Releases up to 0.9 did not store this.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failed_errors_n: u32,
+    /// Present only if the problems have different numbers of samples.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uneven_mean: Option<crate::views::tally::MeanShare>,
     /// The number of samples whose examples ended with an infrastructure error.
     #[serde(default)]
     pub examples_errors_n: u32,

@@ -7,4 +7,5 @@ pub mod explanation;
 pub mod figures;
 pub mod status;
 pub mod summary;
+pub mod tally;
 pub mod waits;

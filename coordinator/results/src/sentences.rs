@@ -189,6 +189,8 @@ words! {
         problems_joined "  - 测试与程序在同一进程中运行的题目: {} (这样的程序可以伪造判定结果)" "  - Problems whose tests ran in the program's process: {} (such a program can forge its verdict)",
         /// The line that counts the samples with a value that could not be copied. Also used in REPORT.txt.
         samples_uncopied "有值无法在程序与测试之间精确复制的样本: {} (计为失败, 但可能是正确的; 在基准中设置 `separate = false` 可在同一进程中评测)" "Samples with a value that could not be copied exactly between program and tests: {} (they count as failed but may be right; `separate = false` in the benchmark judges them in one process)",
+        /// Counts the samples that `evaluate --partial` has left out.
+        samples_not_generated "原运行未完成、因而未评测的样本: {} (简单的题目通常先完成, 因此得分可能高于完整运行)" "Samples left out because their run had not finished them: {} (easy problems tend to finish first, so the whole run may score lower)",
         /// Names what the sandbox could not provide. Also used in REPORT.txt and in the pages.
         unsupported "评测主机的沙箱不支持 {}, 用到这些功能的正确程序也会失败" "The sandbox on the judging host did not support {}, so a correct program that needs this fails",
         /// The pass@k line. It is in lower case, so that a search for `Pass@1` matches only the main score.
@@ -323,6 +325,10 @@ impl Texts {
         let listed = report_line(&idioms.listed(), MESSAGE_CHARS_MAX);
         let without_verdict = pass_at_1.range.map_or(0, |range| range.without_verdict);
         let without = PassRate::new(idioms.passed_without, without_verdict, pass_at_1.total);
+        let without = PassRate {
+            rate: without.rate.map(|share| idioms.rate_without.unwrap_or(share)),
+            ..without
+        };
         Some(fill(
             self.harness_idioms,
             &[&idioms.programs, &listed, &without.text(2)],

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
 use roundhouse_core::record::UserPause;
 use roundhouse_core::views::status::{CallsInProgress, IncompleteCause, PauseCause, RunState};
+use roundhouse_core::views::tally::MeanShare;
 use roundhouse_core::{Owner, OwnerKind, ProgressEvent};
 use roundhouse_proto::link::EndpointOffer;
 use roundhouse_proto::wire::{FieldReader, WireError, v1};
@@ -47,6 +48,9 @@ pub struct SeenRun {
     pub errors_n: u64,
     /// Those of them that count as failed, such as a method's crashes.
     pub failed_errors_n: u64,
+    /// Pass@1, if the problems have different numbers of samples.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uneven_mean: Option<MeanShare>,
     /// The number of problems whose generation session has ended.
     pub generated_n: u64,
     /// Jobs waiting for a worker.
@@ -293,6 +297,12 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             failed_n: status.failed_n,
             errors_n: status.errors_n,
             failed_errors_n: status.failed_errors_n,
+            uneven_mean: status.mean_low_billionths.zip(status.mean_high_billionths).map(
+                |(low_billionths, high_billionths)| MeanShare {
+                    low_billionths,
+                    high_billionths,
+                },
+            ),
             generated_n: status.generated_n,
             jobs_ready_n: status.jobs_ready_n,
             evaluation_jobs_ready_n: status.evaluation_jobs_ready_n,

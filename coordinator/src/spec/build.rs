@@ -59,6 +59,8 @@ pub struct RunDraft<'a> {
     pub playback: Option<&'a LoadedRecording>,
     /// Existing programs that are judged instead of generated ones.
     pub given: Option<&'a SampleSet>,
+    /// The number of selected samples that are missing there, because their run had not finished them.
+    not_generated: usize,
     /// The data set.
     pub loaded: &'a LoadedDataset,
     /// The origin of the data set.
@@ -164,6 +166,7 @@ impl<'a> RunDraft<'a> {
             language: Some(language_of(options, given.map(|given| &given.samples), loaded)),
         };
         let (mut problems, left_out) = packages::select(loaded, &selection, unsupported, messages)?;
+        let not_generated = given.map_or(0, |given| given.samples.not_generated_count(&problems));
         if let Some(given) = given {
             given.samples.check(&problems, given.is_partial)?;
             problems.retain(|problem| given.samples.count(problem) > 0);
@@ -211,6 +214,7 @@ impl<'a> RunDraft<'a> {
             model_at: inputs.model_at.clone(),
             playback: inputs.playback.as_ref(),
             given: given.map(|given| &given.samples),
+            not_generated,
             loaded,
             source,
             templates,
@@ -577,6 +581,7 @@ impl<'a> RunDraft<'a> {
             mended: listed.mended,
             comparator_origin: self.rules.origin(),
             part: self.part(),
+            not_generated: self.not_generated,
             left_out: match info.layout.packages {
                 Some(_) => Vec::new(),
                 None => self.survey.package_notes.left_out.clone(),

@@ -352,7 +352,7 @@ impl SampleSet {
         let not_generated = |problem: &&ProblemHead| self.not_generated.get(&problem.position);
         if !is_partial && let Some(first) = problems.iter().find(|problem| not_generated(problem).is_some()) {
             return Err(SamplesError::Unfinished {
-                count: problems.iter().filter_map(not_generated).sum(),
+                count: self.not_generated_count(problems),
                 first: first.source_id.clone(),
             });
         }
@@ -371,6 +371,14 @@ impl SampleSet {
             problems: problems.len(),
             first: first.source_id.clone(),
         })
+    }
+
+    /// Counts the samples of `problems` that their run has not generated.
+    pub fn not_generated_count(&self, problems: &[&ProblemHead]) -> usize {
+        let counts = problems
+            .iter()
+            .filter_map(|problem| self.not_generated.get(&problem.position));
+        counts.sum()
     }
 
     /// The language of all samples.

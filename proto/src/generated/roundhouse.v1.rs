@@ -3052,6 +3052,12 @@ pub struct RunStatus {
     /// Those of them that count as failed: the method has crashed or timed out, or the prompt is always rejected.
     #[prost(uint64, tag = "150")]
     pub failed_errors_n: u64,
+    /// If the problems have different numbers of samples: the mean of their shares of passed samples, in billionths. The
+    /// first counts samples without a verdict as failed, and the second as passed.
+    #[prost(uint32, optional, tag = "160")]
+    pub mean_low_billionths: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "161")]
+    pub mean_high_billionths: ::core::option::Option<u32>,
     /// Problems whose session is settled.
     #[prost(uint64, tag = "9")]
     pub generated_n: u64,

@@ -133,6 +133,9 @@ pub struct BenchmarkRules {
     /// Set if `--limit` or `--subset` left out some problems.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub part: Option<PartOfProblems>,
+    /// The number of samples that `--partial` left out, because their run had not finished them.
+    #[serde(skip_serializing_if = "crate::is_default")]
+    pub not_generated: usize,
     /// The ids of the rows that `--skip-unsupported` left out. Those of contest packages are in `packages`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub left_out: Vec<String>,

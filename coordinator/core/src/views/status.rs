@@ -358,6 +358,8 @@ pub struct RunView {
     pub error_count: u32,
     /// Those of them that count as failed. See [`crate::views::summary::ProblemSummary::counts_as_failed`].
     pub failed_error_count: u32,
+    /// Pass@1, if the problems have different numbers of samples.
+    pub uneven_mean: Option<super::tally::MeanShare>,
     /// The number of problems whose session has ended.
     pub generated_count: u32,
     pub ready_job_count: u32,

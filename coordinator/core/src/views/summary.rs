@@ -99,6 +99,18 @@ impl ProblemSummary {
         self.outcome.has_verdict() || self.counts_as_failed
     }
 
+    /// Returns what the sample adds to a score that it has earned if `is_earned` is set.
+    pub fn score_if(&self, is_earned: bool) -> super::tally::SampleScore {
+        use super::tally::SampleScore::{Failed, Passed, Unknown};
+        if is_earned {
+            Passed
+        } else if self.is_scored() {
+            Failed
+        } else {
+            Unknown
+        }
+    }
+
     /// Returns the events that depend on their host, each with the name of its worker if that is known.
     pub fn host_events(&self) -> impl Iterator<Item = (&SessionEvent, Option<&str>)> {
         let names = self.senders.iter().map(Option::as_deref);

@@ -42,6 +42,7 @@ fn new_run_has_all_sessions_queued() {
         budget_hold_reported: false,
         loss_repeats: Default::default(),
         failed_error_count: 0,
+        uneven_mean: None,
         in_progress: CallsInProgress::default(),
         cost: None,
         unaccounted_call_count: 0,

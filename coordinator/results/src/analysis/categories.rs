@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use jiff::civil::Date;
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
+use roundhouse_core::views::tally::SampleTally;
+use roundhouse_proto::ProblemSpec;
 use roundhouse_proto::run::category::ProblemCategory;
 
 use crate::model::run_data::SampleTableRow;
@@ -54,10 +56,10 @@ pub(super) fn category_scores(run: &RunSummary) -> Vec<CategoryScore> {
         return Vec::new();
     }
 
-    let mut groups = BTreeMap::<CategoryKey, Vec<&ProblemSummary>>::new();
+    let mut groups = BTreeMap::<CategoryKey, Vec<_>>::new();
     for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
         for key in CategoryKey::all_for(run.spec.category_of(spec)) {
-            groups.entry(key).or_default().push(problem);
+            groups.entry(key).or_default().push((spec, problem));
         }
     }
 
@@ -66,7 +68,7 @@ pub(super) fn category_scores(run: &RunSummary) -> Vec<CategoryScore> {
         scores.push(CategoryScore {
             split,
             difficulty,
-            share: pass_rate(samples),
+            share: pass_rate(run, samples),
         });
     }
     scores.sort_by_cached_key(|score| (score.split.clone(), score.difficulty.as_deref().map(rank)));
@@ -74,16 +76,18 @@ pub(super) fn category_scores(run: &RunSummary) -> Vec<CategoryScore> {
 }
 
 /// Returns the share of `samples` that have passed.
-pub(super) fn pass_rate<'p>(samples: impl IntoIterator<Item = &'p ProblemSummary>) -> PassRate {
-    let mut passed = 0;
-    let mut without_verdict = 0;
-    let mut total = 0;
-    for sample in samples {
-        passed += usize::from(sample.outcome.is_pass());
-        without_verdict += usize::from(!sample.is_scored());
-        total += 1;
+pub(super) fn pass_rate<'p>(
+    run: &RunSummary,
+    samples: impl IntoIterator<Item = (&'p ProblemSpec, &'p ProblemSummary)>,
+) -> PassRate {
+    let mut tally = SampleTally::default();
+    for (spec, sample) in samples {
+        tally.add(
+            run.spec.data_set.row_of(spec),
+            sample.score_if(sample.outcome.is_pass()),
+        );
     }
-    PassRate::new(passed, without_verdict, total)
+    PassRate::from_tally(&tally)
 }
 
 /// The problems that a [`CategoryScore`] covers.

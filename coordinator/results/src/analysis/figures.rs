@@ -28,6 +28,8 @@ pub struct RunStatistics {
     pub total: usize,
     /// The number of samples that passed.
     pub passed: usize,
+    /// Pass@1, wherever it may differ from the share of all samples.
+    pub uneven_score: Option<PassRate>,
     /// The number of distinct problems.
     pub problems: usize,
     /// The number of problems whose tests run in the program's process.
@@ -129,6 +131,7 @@ impl RunStatistics {
             is_later_stage: run.spec.stage.is_some(),
             total: run.problems.len(),
             passed: run.passed(),
+            uneven_score: uneven_score(run),
             problems: run.spec.problem_count(),
             problems_joined: problems_joined(&run.spec),
             points: None,
@@ -163,7 +166,8 @@ impl RunStatistics {
 
     /// Returns Pass@1, or its range.
     pub fn pass_at_1(&self) -> PassRate {
-        PassRate::new(self.passed, self.without_verdict, self.total)
+        self.uneven_score
+            .unwrap_or_else(|| PassRate::new(self.passed, self.without_verdict, self.total))
     }
 
     /// Whether the run has stopped before any of its samples had ended.
@@ -211,6 +215,14 @@ fn problems_joined(run: &RunSpec) -> usize {
     rows.len()
 }
 
+/// Scores a run of given programs, whose problems may have different numbers of samples.
+fn uneven_score(run: &RunSummary) -> Option<PassRate> {
+    let samples = run.spec.problems.iter().zip(&run.problems);
+    run.spec
+        .only_judges()
+        .then(|| super::categories::pass_rate(run, samples))
+}
+
 /// Scores the judgeable problems. Returns `None` if the run has no quarantine file and all its problems can be judged.
 fn judgeable_rate(run: &RunSummary) -> Option<PassRate> {
     let quarantined = run.spec.not_judgeable();
@@ -220,9 +232,7 @@ fn judgeable_rate(run: &RunSummary) -> Option<PassRate> {
 
     let samples = run.spec.problems.iter().zip(&run.problems);
     let judgeable = samples.filter(|(spec, _)| !quarantined.contains_key(&spec.position));
-    Some(super::categories::pass_rate(
-        judgeable.map(|(_, problem)| problem),
-    ))
+    Some(super::categories::pass_rate(run, judgeable))
 }
 
 /// Durations in hundredths of a second, which is the precision used in reports. Evaluation time is defined as the total

@@ -9,13 +9,14 @@
 use std::collections::BTreeSet;
 
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
+use roundhouse_core::views::tally::SampleTally;
 use roundhouse_proto::ProblemSpec;
 use roundhouse_proto::language::{Lexer, is_word, words};
-use roundhouse_text::number::percent;
 
 use crate::files::blobs::{BlobReader, content, text, unless_lost};
 use crate::files::error::ReportError;
 use crate::model::scores::HarnessIdioms;
+use crate::statistics::score_range::PassRate;
 
 /// An idiom's key in summary.json, and a predicate that detects it in a program.
 type CodeIdiom = (&'static str, fn(&ScannedProgram<'_>) -> bool);
@@ -82,8 +83,16 @@ impl HarnessIdioms {
 
         let mut count = Self::default();
         let problems = run.spec.problems.iter().zip(&run.problems);
-        for (spec, problem) in problems.filter(|(_, problem)| problem.outcome.is_pass()) {
+        let mut without = SampleTally::default();
+        for (spec, problem) in problems {
+            let row = run.spec.data_set.row_of(spec);
+            if !problem.outcome.is_pass() {
+                without.add(row, problem.score_if(false));
+                continue;
+            }
+
             let idioms = final_program_idioms(spec, problem, blobs)?;
+            without.add(row, problem.score_if(idioms.is_empty()));
             if idioms.is_empty() {
                 count.passed_without += 1;
             } else {
@@ -94,9 +103,7 @@ impl HarnessIdioms {
             }
         }
 
-        let has_all_verdicts = run.problems.iter().all(ProblemSummary::is_scored);
-        let rate = percent(count.passed_without as f64, run.problems.len() as f64);
-        count.rate_without = has_all_verdicts.then_some(rate);
+        count.rate_without = PassRate::from_tally(&without).rate;
         Ok(Some(count))
     }
 }

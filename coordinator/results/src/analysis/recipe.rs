@@ -83,7 +83,7 @@ impl RunRecipe {
         let SummaryFile { summary, results } = SummaryFile::parse(bytes)?;
         let run = summary.provenance.unwrap_or_default();
 
-        let is_given = run.origin() == ProgramOrigin::Given || results.iter().any(ProblemResult::is_given);
+        let is_given = ProblemResult::are_given(run.origin(), &results);
         let source = if is_given {
             ProgramSource::Given(run.model.clone())
         } else if run.offline {

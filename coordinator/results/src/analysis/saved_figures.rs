@@ -58,6 +58,7 @@ impl SummaryDocument {
             is_later_stage: self.stage.is_some(),
             total: self.total,
             passed: self.passed,
+            uneven_score: Some(self.pass_rate()),
             problems: self.problem_count(),
             problems_joined: self.problems_joined,
             points: self.points,

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::run::RunSpec;
+use roundhouse_core::views::summary::ProblemSummary;
+use roundhouse_core::views::tally::SampleTally;
 use roundhouse_proto::run::benchmark::{NamedScores, OFFICIAL_SCORE};
 use roundhouse_proto::{EvaluationReport, ProblemSpec, Tier};
 use strum::VariantArray as _;
@@ -15,7 +17,7 @@ use crate::statistics::score_range::PassRate;
 pub(super) struct SuitesCount {
     scores: NamedScores,
     departure: Option<OfficialDeparture>,
-    passed: BTreeMap<String, usize>,
+    tallies: BTreeMap<String, SampleTally>,
 }
 
 impl SuitesCount {
@@ -25,36 +27,42 @@ impl SuitesCount {
         let names = scores.tiers.keys().cloned().chain(official);
 
         Self {
-            passed: names.map(|name| (name, 0)).collect(),
+            tallies: names.map(|name| (name, SampleTally::default())).collect(),
             scores,
             departure: official_departure(spec),
         }
     }
 
     /// Counts one program.
-    pub(super) fn add(&mut self, spec: &ProblemSpec, report: Option<&EvaluationReport>) {
+    pub(super) fn add(
+        &mut self,
+        run: &RunSpec,
+        spec: &ProblemSpec,
+        sample: &ProblemSummary,
+        report: Option<&EvaluationReport>,
+    ) {
         let earned = self.scores.earned_by(spec, report);
-        for (name, passed) in &mut self.passed {
-            *passed += usize::from(earned[name.as_str()]);
+        for (name, tally) in &mut self.tallies {
+            tally.add(run.data_set.row_of(spec), sample.score_if(earned[name.as_str()]));
         }
     }
 
-    /// Returns the scores out of `total` programs, or `None` if the run has no named scores.
-    pub(super) fn finish(&self, without_verdict: usize, total: usize) -> Option<SuiteScores> {
-        if self.passed.is_empty() {
+    /// Returns the scores, or `None` if the run has no named scores.
+    pub(super) fn finish(&self) -> Option<SuiteScores> {
+        if self.tallies.is_empty() {
             return None;
         }
 
-        let suite = |(name, &passed): (&String, &usize)| {
+        let suite = |(name, tally): (&String, &SampleTally)| {
             let by_official_judge = self.scores.has_official && name == OFFICIAL_SCORE;
             let score = SuiteScore {
-                share: PassRate::new(passed, without_verdict, total),
+                share: PassRate::from_tally(tally),
                 by_official_judge,
                 departure: if by_official_judge { self.departure } else { None },
             };
             (name.clone(), score)
         };
-        Some(self.passed.iter().map(suite).collect())
+        Some(self.tallies.iter().map(suite).collect())
     }
 }
 

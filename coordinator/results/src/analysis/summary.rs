@@ -145,7 +145,7 @@ impl EvaluationTotals {
         self.failures.add(run, spec, problem, report);
         self.points.add(run, spec, problem, report);
 
-        self.suites.add(spec, report);
+        self.suites.add(run, spec, problem, report);
         self.add_tiers(spec, report);
 
         if let Some(report) = report {
@@ -378,6 +378,7 @@ fn summary(
         problems: Some(figures.problems),
         problems_joined: figures.problems_joined,
         samples_uncopied: judging.uncopied,
+        samples_not_generated: spec.data_set.benchmark.not_generated,
         warnings: super::warnings::for_run(run, &failures),
         cut_off_loss: None,
         failures,
@@ -389,7 +390,7 @@ fn summary(
         cost: Some(run_cost(spec, &figures)),
         copies: ledger::copies(run),
         tiers: judging.tiers,
-        suites: judging.suites.finish(figures.without_verdict, figures.total),
+        suites: judging.suites.finish(),
         by_category: figures.by_category.clone(),
         harness_idioms,
         busy_s: Some(BusyTimes {

@@ -27,6 +27,7 @@ impl SummaryDocument {
             total,
             judge,
             samples_uncopied,
+            samples_not_generated,
             test_caveats,
             unknown_finish_reasons,
             method_faults,
@@ -113,6 +114,11 @@ impl SummaryDocument {
                     fill(texts.samples_uncopied, &[samples_uncopied])
                 })
                 .concerning(*samples_uncopied, *total);
+        }
+        if *samples_not_generated > 0 {
+            found.add(CaveatKind::UnfinishedSource, |texts| {
+                fill(texts.samples_not_generated, &[samples_not_generated])
+            });
         }
         found.add_each(CaveatKind::MissingTests, test_caveats, |texts| {
             texts.test_caveats.warnings(test_caveats)

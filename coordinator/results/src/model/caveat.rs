@@ -66,6 +66,7 @@ pub enum CaveatKind {
     ExceededLimit,
     OutgrownContext,
     CappedRecursion,
+    UnfinishedSource,
 
     // Only comparisons have these.
     DifferentJudges,

@@ -72,7 +72,19 @@ impl SummaryDocument {
 
     /// Returns Pass@1 or its range.
     pub(crate) fn pass_rate(&self) -> PassRate {
-        PassRate::new(self.passed, self.without_verdict(), self.total)
+        let of_all_samples = PassRate::new(self.passed, self.without_verdict(), self.total);
+        if self.problem_count() == self.total {
+            return of_all_samples;
+        }
+
+        // Only the stored figures tell whether the problems have different numbers of samples.
+        PassRate {
+            rate: of_all_samples.rate.map(|share| self.pass_at_1.unwrap_or(share)),
+            range: of_all_samples
+                .range
+                .map(|range| self.pass_at_1_range.unwrap_or(range)),
+            ..of_all_samples
+        }
     }
 
     /// Returns the number of samples that are unfinished or lost.
@@ -207,6 +219,10 @@ pub struct SummaryDocument {
     /// The number of samples that have a test with `uncopied`. Present only if there are any.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) samples_uncopied: usize,
+    /// The number of samples that `--partial` has left out, because their run had not finished them. Present only if there
+    /// are any.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) samples_not_generated: usize,
     /// Empty if the file does not record the causes.
     pub(crate) failures: FailureSummary,
     #[serde(flatten)]

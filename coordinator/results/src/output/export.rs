@@ -28,7 +28,7 @@ use crate::files::session::{STATEMENT_FILE, TRANSCRIPT_FILE};
 use crate::files::stage;
 use crate::files::summary::{SUMMARY_FILE, SummaryError, SummaryFile};
 use crate::model::caveat::Caveat;
-use crate::model::provenance::{ProgramOrigin, Provenance};
+use crate::model::provenance::Provenance;
 use crate::model::run_data::RunData;
 use crate::model::subject::RunSubject;
 use crate::model::summary::{ProblemResult, SummaryDocument};
@@ -254,7 +254,7 @@ impl ExportedRun {
     /// Returns the method that generated the programs, or `None` if the run only judged them.
     fn method(&self) -> Option<&str> {
         let provenance = self.summary.provenance.as_ref()?;
-        if provenance.origin() == ProgramOrigin::Given || self.results.iter().any(ProblemResult::is_given) {
+        if ProblemResult::are_given(provenance.origin(), &self.results) {
             return None;
         }
 

@@ -1,9 +1,10 @@
 //! Scores of samples that may lack verdicts. A score is either a single number or a range, and never both.
 
+use roundhouse_core::views::tally::{MeanShare, SampleTally};
 use roundhouse_text::number::percent;
 use serde::{Deserialize, Serialize};
 
-/// The share of some samples that have passed.
+/// The share of some samples that have passed. Every problem has the same weight in it.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PassRate {
     /// The number of samples that have passed.
@@ -30,6 +31,28 @@ impl PassRate {
         }
     }
 
+    /// Computes the score of the samples in `tally`.
+    pub(crate) fn from_tally(tally: &SampleTally) -> Self {
+        let sum = tally.sum();
+        Self::new(sum.passed, sum.without_verdict, sum.total).with_mean(tally.uneven_mean())
+    }
+
+    /// Replaces the share of all samples with the mean over the problems, if there is one.
+    #[must_use]
+    pub fn with_mean(self, mean: Option<MeanShare>) -> Self {
+        let Some(mean) = mean else {
+            return self;
+        };
+
+        let low = mean.low_percent();
+        let high = mean.high_percent();
+        Self {
+            rate: self.rate.and(Some(low)),
+            range: self.range.map(|range| ScoreRange { low, high, ..range }),
+            ..self
+        }
+    }
+
     /// Formats it as `40.00% (4/10)`, or as `40.00% – 100.00% (4/10)`.
     pub fn text(&self, decimals: usize) -> String {
         let Self { passed, total, .. } = *self;
@@ -42,8 +65,8 @@ impl PassRate {
 
     /// Returns the percentage, or the lower end of its range.
     pub(crate) fn lowest(&self) -> f64 {
-        self.rate
-            .unwrap_or_else(|| percent(self.passed as f64, self.total as f64))
+        let stored = self.rate.or(self.range.map(|range| range.low));
+        stored.unwrap_or_else(|| percent(self.passed as f64, self.total as f64))
     }
 }
 

@@ -41,6 +41,8 @@ pub(crate) fn status(id: u128) -> v1::RunStatus {
         passed_n: 1,
         failed_n: 1,
         failed_errors_n: 0,
+        mean_low_billionths: None,
+        mean_high_billionths: None,
         errors_n: 0,
         generated_n: 3,
         jobs_ready_n: 1,

@@ -264,6 +264,7 @@ impl RunFingerprints {
             comparator_origin: _,
             part: _,
             left_out: _,
+            not_generated: _,
             // These decide which workers may judge a program, and change no verdict.
             usual_packages: _,
             expects_loopback: _,

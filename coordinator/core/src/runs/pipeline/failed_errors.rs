@@ -13,6 +13,10 @@ impl Run {
     /// prompt is the sample's own.
     pub(super) fn failed_error_positions(&self) -> BTreeSet<u32> {
         let mut failed = BTreeSet::new();
+        if self.error_count == 0 {
+            return failed;
+        }
+
         let mut rejected_first_prompts = Vec::new();
         let are_rejections_final = self.are_rejections_final();
         let samples = || self.spec.problems.iter().zip(&self.problems);

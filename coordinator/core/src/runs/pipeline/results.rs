@@ -22,6 +22,7 @@ use crate::views::status::{
     IncompleteCause, PauseCause, ProblemState, ProblemView, RunState, RunView, StallReason,
 };
 use crate::views::summary::{ProblemOutcome, ProblemSummary, RunSummary, RunTimes};
+use crate::views::tally::{SampleScore, SampleTally};
 
 /// How many of a run's jobs are queued or leased.
 #[derive(Clone, Copy)]
@@ -136,6 +137,7 @@ impl Run {
             failed_count: totals.failed_n,
             error_count: totals.errors_n,
             failed_error_count: totals.failed_errors_n,
+            uneven_mean: totals.uneven_mean,
             generated_count: totals.generated_n,
             ready_job_count: jobs.generations_ready.saturating_add(jobs.evaluations_ready),
             ready_evaluation_count: jobs.evaluations_ready,
@@ -181,8 +183,21 @@ impl Run {
             ..RunTotals::default()
         };
 
+        // A model is asked equally often for each problem.
+        let mut tally = self.spec.only_judges().then(SampleTally::default);
+
         for (spec, problem) in self.spec.problems.iter().zip(&self.problems) {
-            match ProblemState::from(&self.interim_outcome(spec, problem)) {
+            let state = ProblemState::from(&self.interim_outcome(spec, problem));
+            if let Some(tally) = &mut tally {
+                let score = match state {
+                    ProblemState::Passed => SampleScore::Passed,
+                    ProblemState::Failed => SampleScore::Failed,
+                    ProblemState::Open | ProblemState::Error => SampleScore::Unknown,
+                };
+                tally.add(self.spec.data_set.row_of(spec), score);
+            }
+
+            match state {
                 ProblemState::Open => {}
                 ProblemState::Error => totals.errors_n += 1,
                 ProblemState::Passed => totals.passed_n += 1,
@@ -193,6 +208,7 @@ impl Run {
             }
         }
 
+        totals.uneven_mean = tally.and_then(|tally| tally.uneven_mean());
         totals
     }
 

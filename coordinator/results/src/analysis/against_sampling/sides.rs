@@ -263,9 +263,11 @@ fn reached_count(tries: &[Try<'_>]) -> usize {
     count
 }
 
-/// Marks a problem's samples as refused if all of them were.
+/// Marks a problem's samples as refused if all of them were, and a run has blamed the prompt rather than an outage. One such
+/// sample is enough: a later stage may have no other problem, by which its run could tell the two apart.
 fn mark_refused_prompt(tries: &mut [Try<'_>]) {
-    if !tries.iter().all(Try::is_refusal) {
+    let is_final = tries.iter().any(|one| one.row.is_scored());
+    if !is_final || !tries.iter().all(Try::is_refusal) {
         return;
     }
 
@@ -283,7 +285,7 @@ impl<'r> Try<'r> {
         let fate = match row.error_cause {
             Some(ErrorCause::Crash) => Fate::Crashed,
             // A later prompt is the sample's own, so the other samples say nothing about it.
-            Some(ErrorCause::Refusal) if row.tokens > 0 => Fate::Refused,
+            Some(ErrorCause::Refusal) if row.tokens > 0 && row.counts_as_failed => Fate::Refused,
             _ if !row.result.has_verdict() => Fate::Missing,
             _ if row.examples_unjudged => unjudged_examples,
             _ => Fate::Judged,

@@ -11,6 +11,7 @@ use crate::model::copies::SampleCopy;
 use crate::model::diagnosis::SampleDiagnosis;
 use crate::model::failures::{FailureCause, Handicap, names_missing_library};
 use crate::model::history::SessionHistory;
+use crate::model::provenance::ProgramOrigin;
 use crate::model::retry::SampleCost;
 use crate::model::scores::RoundResult;
 
@@ -260,9 +261,10 @@ impl ProblemResult {
         }
     }
 
-    /// Whether the program was given to the run instead of being generated. A sample without a program does not tell.
-    pub(crate) fn is_given(&self) -> bool {
-        self.stop_reason.as_deref() == Some(StopReason::Given.as_ref())
+    /// Whether a run's programs were given to it instead of being generated. In older runs, only the samples tell.
+    pub(crate) fn are_given(origin: ProgramOrigin, samples: &[Self]) -> bool {
+        let is_given = |sample: &Self| sample.stop_reason.as_deref() == Some(StopReason::Given.as_ref());
+        origin == ProgramOrigin::Given || samples.iter().any(is_given)
     }
 }
 

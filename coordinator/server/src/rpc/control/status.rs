@@ -61,6 +61,8 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         failed_n: view.failed_count.into(),
         errors_n: view.error_count.into(),
         failed_errors_n: view.failed_error_count.into(),
+        mean_low_billionths: view.uneven_mean.map(|mean| mean.low_billionths),
+        mean_high_billionths: view.uneven_mean.map(|mean| mean.high_billionths),
         generated_n: view.generated_count.into(),
         jobs_ready_n: view.ready_job_count.into(),
         jobs_leased_n: view.leased_job_count.into(),

@@ -10,6 +10,7 @@ use roundhouse_core::Event;
 use roundhouse_core::record::{JobOutcome, JobRecord, RunRecord};
 use roundhouse_core::run::observed::ObservedFacts;
 use roundhouse_core::run::{ModelAt, RunSpec};
+use roundhouse_core::runs::sources::{Answerers, LocalSource};
 use roundhouse_judge::language::Toolchain;
 use roundhouse_proto::shell::shell_path;
 use roundhouse_proto::{ApiFormat, JobKind};
@@ -18,6 +19,7 @@ use roundhouse_results::files::results_copy::ResultsCopy;
 use roundhouse_results::files::run_dir::RunDir;
 use roundhouse_runtime::endpoint::BASE_URL_ENDPOINT;
 use roundhouse_server::PersistentState;
+use roundhouse_server::driver::CoreClock;
 use roundhouse_storage::data_dir::state_dir_of;
 use roundhouse_storage::single_run;
 use roundhouse_text::quote::quoted;
@@ -120,6 +122,7 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
     if resumed.needs_model() {
         method = resumed.find_method()?;
         resumed.check_models(&servers).await?;
+        resumed.check_weights(&current, &servers).await?;
         resumed.record_server(&current)?;
     }
     if stages != Stages::Judge {
@@ -167,6 +170,17 @@ fn stored_spec(state: &PersistentState) -> anyhow::Result<Arc<RunSpec>> {
         Some(spec) => Ok(spec),
         None => Ok(Arc::new(single_run::submitted(&state.data_dir)?.0)),
     }
+}
+
+/// Returns the models that have answered the stored run.
+fn answerers(state: &mut PersistentState) -> anyhow::Result<Answerers> {
+    // The inspection consumes the records, which the run still needs.
+    let stored = state.stored.clone();
+    let inspected = state.inspect(CoreClock::start().now())?;
+    state.stored = stored;
+
+    let run = inspected.and_then(|(core, run)| LocalSource::from_core(core, run));
+    Ok(run.map(|run| run.answerers()).unwrap_or_default())
 }
 
 /// Returns the event that sets the run going again.
@@ -402,16 +416,42 @@ impl ResumedRun<'_> {
             return Ok(());
         }
 
-        Err(usage(format!(
-            "the checkpoint of {} was overwritten after the run began, so its samples would come from two models",
-            quoted(&self.spec.session.model)
-        ))
-        .hint("restore the model's files, or measure the new ones in a new run")
-        .hint(format!(
-            "to judge only the samples so far, use `coordinator evaluate --samples {} --partial` with the run's \
-             `--benchmark` or `--problems`",
-            shell_path(self.path)
+        let model = quoted(&self.spec.session.model);
+        Err(self.two_models(&format!(
+            "the checkpoint of {model} was overwritten after the run began"
         )))
+    }
+
+    /// Checks that a server at another address has the weights that have answered so far. An experiment has checked that.
+    async fn check_weights(&mut self, current: &ObservedFacts, servers: &ModelServers) -> anyhow::Result<()> {
+        let has_moved = self.observed.server.is_some() && self.observed.server != current.server;
+        if !has_moved || self.run.part.is_some() {
+            return Ok(());
+        }
+
+        let session = &self.spec.session;
+        let earlier = answerers(&mut self.state)?;
+        if !session.models().iter().any(|model| earlier.knows(model)) {
+            return Ok(());
+        }
+
+        let now =
+            model_check::current_models(servers, session, &self.run.machine().endpoints, variable).await?;
+        match now.answerers.replacement_of(&earlier) {
+            Some(change) => Err(self.two_models(&change)),
+            None => Ok(()),
+        }
+    }
+
+    /// Refuses to continue after the model has changed in the way that `change` says.
+    fn two_models(&self, change: &str) -> anyhow::Error {
+        usage(format!("{change}, so the run's samples would come from two models"))
+            .hint("serve the earlier weights again, or measure the new ones in a new run")
+            .hint(format!(
+                "to judge only the samples so far, use `coordinator evaluate --samples {} --partial` with the run's \
+                 `--benchmark` or `--problems`",
+                shell_path(self.path)
+            ))
     }
 
     /// Records what judges the run from now on. A run that has results keeps the libraries under which it began.

@@ -288,6 +288,7 @@ fn with_error(row: SampleTableRow, cause: ErrorCause) -> SampleTableRow {
     SampleTableRow {
         result: SampleOutcome::Error,
         error_cause: Some(cause),
+        counts_as_failed: cause != ErrorCause::Loss,
         passed_public: None,
         ..row
     }
