@@ -23,6 +23,8 @@ use self::options::{FlagValues, RunOptions};
 
 /// The maximum number of runs in an experiment.
 pub const RUNS_MAX: usize = 1_000;
+/// The directory for run directories, unless the user names another one.
+pub const DEFAULT_OUTPUT_DIR: &str = "baseline_outputs";
 
 /// Runs that take place on this machine.
 #[derive(Clone, Debug)]

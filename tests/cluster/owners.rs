@@ -129,10 +129,7 @@ fn same_command_gives_each_owner_their_own_run() {
     wait_until("the address is printed", || {
         text_of(&fleet, "view.out").ends_with('\n')
     });
-    let address = text_of(&fleet, "view.out")
-        .replace("http://", "")
-        .trim()
-        .replace('/', "");
+    let address = text_of(&fleet, "view.out").split('/').nth(2).unwrap().to_owned();
     let (_, list) = page(&address, "/");
     assert!(
         people.iter().all(|who| list.contains(&format!("Owner: {who}"))),
@@ -306,4 +303,17 @@ fn user_names_label_runs_without_credentials() {
     );
     fleet.wait_for_output(", owner be [2J n (unverified user name)", 1);
     done(&fleet, "anna", &format!("cancel {of_ben}"));
+}
+
+#[test]
+fn admin_controls_an_experiment_from_before_the_credentials() {
+    let mut fleet = Fleet::start();
+    let submit = "coordinator submit --model reference --limit 1 --name old";
+    let without_name = format!("env -u USER -u LOGNAME {submit} --coordinator {}", fleet.url);
+    assert_code(&fleet.place.shell(&without_name), 0);
+
+    fleet.kill_coordinator();
+    fleet.restart_with(&["--secure"]);
+    assert_code(&fleet.client(&["pause", "old"]), 0);
+    assert_code(&fleet.client(&["cancel", "last"]), 0);
 }

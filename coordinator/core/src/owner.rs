@@ -58,6 +58,11 @@ impl Owner {
         Self { name, kind }
     }
 
+    /// Returns the owner of the run that `coordinator start` submits itself. Its operator has the rights of an admin.
+    pub fn for_start_command() -> Self {
+        Self::new("start", OwnerKind::Admin)
+    }
+
     /// Whether this caller may take `action` on a run of `owner`. An unverified name grants nothing; a coordinator
     /// without credentials allows everything and does not ask.
     pub fn may(&self, action: RunAction, owner: Option<&Self>) -> bool {

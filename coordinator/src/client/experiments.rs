@@ -1,5 +1,6 @@
 //! The client's view of a fleet's experiments. The field names are the keys in `--json` output.
 
+use roundhouse_core::OwnerKind;
 use roundhouse_core::run::LaterStage;
 use roundhouse_proto::RunId;
 use roundhouse_proto::wire::{FieldReader, WireError, v1};
@@ -192,10 +193,16 @@ impl RunList {
         runs
     }
 
-    /// Like [`Self::named`], but never returns the run of another owner.
+    /// Like [`Self::named`], but never returns the run of another owner. An admin also gets those without an owner, which
+    /// are from before the cluster had credentials.
     pub(crate) fn own_named(&self, name: &str) -> Vec<SeenRun> {
+        let is_admin = self
+            .caller
+            .as_ref()
+            .is_some_and(|caller| caller.kind == OwnerKind::Admin);
+
         let mut runs = self.named(name);
-        runs.retain(|run| run.owner == self.caller);
+        runs.retain(|run| run.owner == self.caller || (is_admin && run.owner.is_none()));
         runs
     }
 }

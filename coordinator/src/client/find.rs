@@ -15,7 +15,7 @@ use crate::run_search::{SeveralRuns, one_run};
 use roundhouse_proto::shell::shell_word;
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
-/// The alias for the newest run.
+/// The alias for the newest run of the caller.
 pub const LAST: &str = "last";
 /// The minimum length of an id prefix. A shorter prefix could easily become ambiguous as runs are added.
 pub const PREFIX_CHARS_MIN: usize = 4;
@@ -23,6 +23,17 @@ pub const PREFIX_CHARS_MIN: usize = 4;
 const ID_CHARS: usize = 36;
 /// The maximum number of matches listed in an error.
 const LISTED_MAX: usize = 10;
+
+/// Whose run `last` stands for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LastRun {
+    /// The caller's, or one without an owner. This is for commands that change a run.
+    Own,
+    /// The same if there is one, and otherwise anyone's. This is for commands that only read.
+    OwnOrAnyones,
+    /// Anyone's. This is for the operator who works on a data directory, where there is no caller.
+    Anyones,
+}
 
 /// Why no run or worker was found.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -35,6 +46,8 @@ pub enum FindError {
         /// Whether there are older runs that were not searched.
         more: bool,
     },
+    /// The name is `last`, and all runs have other owners.
+    NoOwnRun,
     /// The name is that of an experiment.
     Experiment {
         /// The user's input.
@@ -74,6 +87,10 @@ impl Diagnose for FindError {
                      {PREFIX_CHARS_MIN} characters, its directory, or `{LAST}`"
                 ))
             }
+            Self::NoOwnRun => Diagnostic::new(format!(
+                "`{LAST}` is your newest run, and none of the runs is yours"
+            ))
+            .hint("to change another owner's run, give its id, which `coordinator status` shows"),
             Self::Experiment { asked } => Diagnostic::new(format!(
                 "`{asked}` is an experiment, and this command takes a run"
             ))
@@ -120,9 +137,9 @@ fn only<'a, T>(
 ///
 /// # Errors
 /// Fails if the coordinator does not respond, or if there is not exactly one matching run.
-pub async fn find(client: &CoordinatorConnection, asked: &str) -> anyhow::Result<SeenRun> {
+pub async fn find(client: &CoordinatorConnection, asked: &str, last: LastRun) -> anyhow::Result<SeenRun> {
     let list = candidates(client, asked).await?;
-    Ok(pick(asked, &list.runs, list.more)?.clone())
+    Ok(pick(asked, &list, last)?.clone())
 }
 
 /// Lists the runs that `asked` may refer to.
@@ -139,12 +156,15 @@ pub async fn candidates(client: &CoordinatorConnection, asked: &str) -> anyhow::
         });
     }
 
-    let scope = if asked == LAST {
-        RunScope::Current
-    } else {
-        RunScope::All
-    };
-    Ok(client.runs(scope).await?)
+    if asked == LAST {
+        // Beyond its first page, this list lacks the finished runs.
+        let list = client.runs(RunScope::Current).await?;
+        let mut first_page = list.runs.iter().take(RUNS_MAX as usize);
+        if !list.more || first_page.any(|run| list.is_own_or_unowned(run)) {
+            return Ok(list);
+        }
+    }
+    Ok(client.runs(RunScope::All).await?)
 }
 
 /// Finds a run in a list that is sorted newest first. Unless `asked` is a name that the list knows, it may be a directory
@@ -152,7 +172,19 @@ pub async fn candidates(client: &CoordinatorConnection, asked: &str) -> anyhow::
 ///
 /// # Errors
 /// Fails unless exactly one run matches.
-pub fn pick<'a>(asked: &str, runs: &'a [SeenRun], more: bool) -> Result<&'a SeenRun, FindError> {
+pub fn pick<'a>(asked: &str, list: &'a RunList, last: LastRun) -> Result<&'a SeenRun, FindError> {
+    let (runs, more) = (&list.runs[..], list.more);
+    if asked == LAST
+        && let Some(newest) = runs.first()
+    {
+        let own = runs.iter().find(|run| list.is_own_or_unowned(run));
+        return match last {
+            LastRun::Own => own.ok_or(FindError::NoOwnRun),
+            LastRun::OwnOrAnyones => Ok(own.unwrap_or(newest)),
+            LastRun::Anyones => Ok(newest),
+        };
+    }
+
     let listed = pick_listed(asked, runs, more);
     let is_group = runs.iter().any(|run| run.subdirectory.as_deref() == Some(asked));
     if is_group || !matches!(listed, Err(FindError::None { .. })) {
@@ -168,9 +200,6 @@ fn pick_listed<'a>(asked: &str, runs: &'a [SeenRun], more: bool) -> Result<&'a S
         asked: one_line(asked, NAME_CHARS_MAX),
         more,
     };
-    if asked == LAST {
-        return runs.first().ok_or(none);
-    }
 
     let mut found = by_id(asked, runs);
     if found.is_empty() {
@@ -269,6 +298,7 @@ pub fn short_chars(runs: &[SeenRun]) -> usize {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+    use roundhouse_core::{Owner, OwnerKind};
     use roundhouse_proto::WorkerId;
     use roundhouse_text::run_id::short;
     use uuid::Uuid;
@@ -290,6 +320,18 @@ mod tests {
         ]
     }
 
+    fn list() -> RunList {
+        RunList {
+            runs: runs(),
+            ..RunList::default()
+        }
+    }
+
+    fn place_in(list: &RunList, asked: &str, last: LastRun) -> Result<usize, FindError> {
+        let found = pick(asked, list, last)?.run;
+        Ok(list.runs.iter().position(|run| run.run == found).unwrap())
+    }
+
     fn picked(asked: &str) -> Result<usize, FindError> {
         let runs = runs();
         let found = pick_listed(asked, &runs, false)?.run;
@@ -297,9 +339,33 @@ mod tests {
     }
 
     #[test]
+    fn last_prefers_runs_of_the_caller_or_without_owner() {
+        let person = |name| Some(Owner::new(name, OwnerKind::Personal));
+        let mut list = list();
+        list.caller = person("anna");
+        list.runs[0].owner = person("ben");
+        list.runs[1].owner = Some(Owner::for_start_command());
+
+        for owner in [person("anna"), None] {
+            list.runs[2].owner = owner;
+            assert_eq!(place_in(&list, LAST, LastRun::Own), Ok(2));
+            assert_eq!(place_in(&list, LAST, LastRun::OwnOrAnyones), Ok(2));
+            assert_eq!(place_in(&list, LAST, LastRun::Anyones), Ok(0));
+        }
+
+        list.runs[2].owner = person("ben");
+        assert_eq!(place_in(&list, LAST, LastRun::Own), Err(FindError::NoOwnRun));
+        assert_eq!(place_in(&list, LAST, LastRun::OwnOrAnyones), Ok(0));
+
+        for kind in [OwnerKind::Unverified, OwnerKind::Admin] {
+            list.caller = Some(Owner::new("operator", kind));
+            assert_eq!(place_in(&list, LAST, LastRun::Own), Ok(1));
+        }
+    }
+
+    #[test]
     fn run_is_found_by_id_directory_or_alias() {
         for (asked, place) in [
-            ("last", 0),
             ("abcd", 2),
             ("ABCDEF012345", 2),
             ("abcdef01-2345", 2),
@@ -318,17 +384,23 @@ mod tests {
     fn local_directory_stands_for_its_only_run() {
         let temp = tempfile::tempdir().unwrap();
         let asked = temp.path().to_str().unwrap();
-        let mut runs = runs();
+        let mut list = list();
 
         std::fs::create_dir(temp.path().join("run_20260209_160000")).unwrap();
-        assert_eq!(pick(asked, &runs, false).unwrap().run, runs[2].run);
+        assert_eq!(place_in(&list, asked, LastRun::Own), Ok(2));
 
         std::fs::create_dir(temp.path().join("run_20260209_170000")).unwrap();
-        assert!(matches!(pick(asked, &runs, false), Err(FindError::Directory(_))));
+        assert!(matches!(
+            pick(asked, &list, LastRun::Own),
+            Err(FindError::Directory(_))
+        ));
 
         // The name of a group of runs keeps its meaning.
-        runs[0].subdirectory = Some(asked.to_owned());
-        assert!(matches!(pick(asked, &runs, false), Err(FindError::None { .. })));
+        list.runs[0].subdirectory = Some(asked.to_owned());
+        assert!(matches!(
+            pick(asked, &list, LastRun::Own),
+            Err(FindError::None { .. })
+        ));
     }
 
     #[test]
@@ -350,7 +422,11 @@ mod tests {
         for asked in ["abc", "", "/", "run_2026", "abcdef0g", "no\x1bwhere"] {
             assert!(matches!(picked(asked), Err(FindError::None { .. })), "{asked:?}");
         }
-        let error = pick("last", &[], true).unwrap_err().to_string();
+        let empty = RunList {
+            more: true,
+            ..RunList::default()
+        };
+        let error = pick("last", &empty, LastRun::Own).unwrap_err().to_string();
         let wanted = "no run `last` among the newest 1024\n\
                       hint: list the runs with `coordinator status`; give the id of a run, at least its \
                       first 4 characters, its directory, or `last`";

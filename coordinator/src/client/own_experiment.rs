@@ -8,7 +8,7 @@ use roundhouse_proto::shell::shell_word;
 use roundhouse_text::quote::quoted;
 
 use super::CoordinatorConnection;
-use super::find::{candidates, pick};
+use super::find::{LastRun, candidates, pick};
 use super::listing::RunScope;
 use super::seen::SeenRun;
 use crate::console::exit_code::nothing_to_do;
@@ -30,7 +30,7 @@ impl<'a> Target<'a> {
     /// Finds a run, or else an experiment.
     pub(crate) async fn find(client: &'a CoordinatorConnection, name: &'a str) -> anyhow::Result<Self> {
         let list = candidates(client, name).await?;
-        let error = match pick(name, &list.runs, list.more) {
+        let error = match pick(name, &list, LastRun::Own) {
             Ok(run) => return Ok(Self::Run(Box::new(run.clone()))),
             Err(error) => error,
         };

@@ -1,7 +1,7 @@
 //! The client as an owner of runs: its user name, and the runs that are its own.
 
-use roundhouse_core::Owner;
 use roundhouse_core::limits::pricing::{Money, Spending};
+use roundhouse_core::{Owner, OwnerKind};
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::{FieldReader, v1};
@@ -75,6 +75,18 @@ impl RunList {
         let error =
             Diagnostic::new("`--mine` needs a credential or a user name").hint("set the variable `USER`");
         Err(error.into())
+    }
+
+    /// Whether a run is the caller's, or has no owner. The run of `coordinator start` is the operator's, who has either no
+    /// credential or an admin's.
+    pub fn is_own_or_unowned(&self, run: &SeenRun) -> bool {
+        let caller = self.caller.as_ref();
+        let is_operator =
+            caller.is_none_or(|caller| matches!(caller.kind, OwnerKind::Unverified | OwnerKind::Admin));
+
+        run.owner.as_ref().is_none_or(|owner| {
+            Some(owner) == caller || (is_operator && *owner == Owner::for_start_command())
+        })
     }
 
     /// Keeps only the caller's runs.

@@ -29,7 +29,8 @@ use crate::request::machine::Machine;
 use crate::request::method::MethodChoice;
 use crate::request::options::RunOptions;
 use crate::request::{
-    AnswerSource, Fleet, FleetOutput, FleetRequest, Reuse, RunRequest, SampleSource, Stages,
+    AnswerSource, DEFAULT_OUTPUT_DIR, Fleet, FleetOutput, FleetRequest, Reuse, RunRequest, SampleSource,
+    Stages,
 };
 use crate::run_search::samples_or_one_run;
 use crate::saved::runs::stages::refuse_later_stage;
@@ -111,7 +112,7 @@ pub struct EvaluateArgs {
         long,
         value_name = "DIR",
         env = "ROUNDHOUSE_OUTPUT_DIR",
-        default_value = "baseline_outputs",
+        default_value = DEFAULT_OUTPUT_DIR,
         help_heading = "Output"
     )]
     output_dir: PathBuf,

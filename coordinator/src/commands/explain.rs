@@ -6,6 +6,7 @@ use roundhouse_proto::wire::{FieldReader, WireError, v1};
 use serde::Serialize;
 
 use crate::client::ControlPlaneClient;
+use crate::client::find::LastRun;
 use crate::console::exit_code::{self, WithHint as _};
 use crate::console::table::print_json_or;
 use crate::flags::run_at::RunAt;
@@ -144,7 +145,7 @@ impl TryFrom<v1::JobExplanation> for SeenJob {
 /// Prints the explanation.
 pub async fn run(args: &ExplainArgs) -> anyhow::Result<()> {
     let selector = JobSelector::parse(&args.job, args.kind)?;
-    let (client, run) = args.of.find().await?;
+    let (client, run) = args.of.find(LastRun::OwnOrAnyones).await?;
 
     let kind = selector.kind.and_then(|kind| kind.to_possible_value());
     let request = v1::ExplainRequest {

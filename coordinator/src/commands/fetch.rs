@@ -14,12 +14,13 @@ use roundhouse_runtime::access::CoordinatorArgs;
 use roundhouse_text::run_id::brief;
 
 use crate::client::CoordinatorConnection;
-use crate::client::find::{candidates, pick};
+use crate::client::find::{LastRun, candidates, pick};
 use crate::client::run_files::fetch_all;
 use crate::client::seen::SeenRun;
 use crate::console::messages::{hint, note, warning};
 use crate::console::table::print;
 use crate::console::warnings;
+use crate::request::DEFAULT_OUTPUT_DIR;
 use crate::saved::runs::terms::{self, TERMS_FILE};
 use place::PlacementOutcome;
 use roundhouse_proto::amounts::counted;
@@ -41,7 +42,7 @@ pub struct FetchArgs {
         long,
         value_name = "DIR",
         env = "ROUNDHOUSE_OUTPUT_DIR",
-        default_value = "baseline_outputs"
+        default_value = DEFAULT_OUTPUT_DIR
     )]
     pub output_dir: PathBuf,
     /// Also save all model answers to this file, for replay with `--model recorded:FILE`
@@ -63,7 +64,7 @@ pub async fn run(args: &FetchArgs) -> anyhow::Result<()> {
     let client = CoordinatorConnection::new(&args.at.options())?;
     let working_dir = std::env::current_dir().context("find the working directory")?;
     let list = candidates(&client, &args.run).await?;
-    let run = match pick(&args.run, &list.runs, list.more) {
+    let run = match pick(&args.run, &list, LastRun::OwnOrAnyones) {
         Ok(run) => run,
         Err(error) => {
             let runs = list.named(&args.run);

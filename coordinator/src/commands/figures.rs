@@ -12,6 +12,7 @@ use roundhouse_results::output::pages::{figure_files, sampling_figure};
 
 use crate::console::messages::warning;
 use crate::console::table::print;
+use crate::request::DEFAULT_OUTPUT_DIR;
 use crate::saved::comparison::{labels, shown, table_of};
 
 use crate::flags::labels::LabelArgs;
@@ -22,7 +23,7 @@ use crate::saved::runs::library::RunLibrary;
 #[derive(Debug, Args)]
 pub struct FiguresArgs {
     /// Run directories, or directories that contain them; a single run gives the plots of its page
-    #[arg(value_name = "RUN_DIR", default_value = "baseline_outputs")]
+    #[arg(value_name = "RUN_DIR", default_value = DEFAULT_OUTPUT_DIR)]
     dirs: Vec<PathBuf>,
     /// Directory for the files; files with the same names are replaced
     #[arg(long, short, value_name = "DIR", default_value = "figures")]

@@ -6,6 +6,7 @@ use clap::Args;
 use roundhouse_proto::wire::v1;
 
 use crate::client::ControlPlaneClient;
+use crate::client::find::LastRun;
 use crate::client::run_status::already_over;
 use crate::client::seen::SeenRun;
 use crate::console::table::print_json_or;
@@ -26,7 +27,7 @@ pub struct PriorityArgs {
 
 /// Sets the priority. Running jobs are not affected.
 pub async fn run(args: &PriorityArgs) -> anyhow::Result<ExitCode> {
-    let (client, before) = args.of.find().await?;
+    let (client, before) = args.of.find(LastRun::Own).await?;
     let request = v1::SetPriorityRequest {
         run: before.run.into(),
         priority: args.priority.into(),

@@ -12,6 +12,7 @@ use roundhouse_proto::amounts::counted;
 use roundhouse_text::run_id::brief;
 use serde::Serialize;
 
+use crate::client::find::LastRun;
 use crate::client::run_status::hint_status;
 use crate::console::exit_code::nothing_to_do;
 use crate::console::messages::{hint, note};
@@ -41,7 +42,7 @@ struct RetryOutput {
 
 /// Retries the problems. Existing verdicts are kept.
 pub async fn run(args: &RetryArgs) -> anyhow::Result<ExitCode> {
-    let (client, run) = args.of.find().await?;
+    let (client, run) = args.of.find(LastRun::Own).await?;
     if args.failed {
         return failed::retry(&client, args, &run).await;
     }

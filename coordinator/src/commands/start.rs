@@ -49,6 +49,7 @@ use crate::flags::config::FlagValues;
 use crate::flags::spec::SpecArgs;
 use crate::flags::store::StoreArgs;
 use crate::observer::follow;
+use crate::request::DEFAULT_OUTPUT_DIR;
 use crate::request::calls::CallOptions;
 use crate::saved::page_server::PageServer;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
@@ -88,8 +89,9 @@ interrupted with unfinished runs (they resume at the next start)")]
 pub struct StartArgs {
     /// Address to listen on for workers and clients
     ///
-    /// Port 0 picks a free port and prints it. If other hosts can reach the address, connections use TLS and need an
-    /// access file. The first start creates the certificate and the access files.
+    /// Port 0 picks a free port and prints it. A loopback address serves only your own user and root. If other hosts can
+    /// reach the address, connections use TLS and need an access file. The first start creates the certificate and the
+    /// access files.
     #[arg(
         long,
         value_name = "HOST[:PORT]",
@@ -112,7 +114,7 @@ pub struct StartArgs {
         long,
         value_name = "DIR",
         env = "ROUNDHOUSE_OUTPUT_DIR",
-        default_value = "baseline_outputs",
+        default_value = DEFAULT_OUTPUT_DIR,
         help_heading = "Server"
     )]
     pub output_dir: PathBuf,
@@ -289,7 +291,7 @@ async fn serve(args: &StartArgs, typed: &FlagValues) -> anyhow::Result<ExitCode>
     for line in security_messages {
         SCREEN.print_message(line);
     }
-    if is_open && !bound.ip().to_canonical().is_loopback() {
+    if is_open && args.security.insecure {
         SCREEN.print_message(Message::warning(
             "no encryption and no credentials: anyone who can reach this port can run programs, use \
              the workers' API keys, and read all results",

@@ -21,7 +21,7 @@ use roundhouse_text::run_id::short;
 use serde::Serialize;
 
 use crate::client::experiments::SeenComparison;
-use crate::client::find::{find, pick, short_chars};
+use crate::client::find::{LastRun, find, pick, short_chars};
 use crate::client::follow::unwritten_text;
 use crate::client::listing::RunScope;
 use crate::client::run_status::{damaged_lines, pass_at_1, runs_table, state};
@@ -226,7 +226,7 @@ async fn fetch_statuses(at: &AccessOptions) -> anyhow::Result<Vec<CoordinatorSna
     Ok(seen)
 }
 
-/// Finds a run. If several coordinators have a match, returns the newest.
+/// Finds a run. If several coordinators have a match, returns the newest, and prefers one of the caller.
 async fn find_newest<'c>(
     seen: &'c [CoordinatorSnapshot],
     asked: &str,
@@ -235,19 +235,22 @@ async fn find_newest<'c>(
     if let [only] = seen
         && only.list.more
     {
-        return Ok((only, find(&only.client, asked).await?));
+        return Ok((only, find(&only.client, asked, LastRun::OwnOrAnyones).await?));
     }
 
     let mut matches = Vec::new();
     let mut error = None;
     for snapshot in seen {
-        match pick(asked, &snapshot.list.runs, snapshot.list.more) {
+        match pick(asked, &snapshot.list, LastRun::OwnOrAnyones) {
             Ok(run) => matches.push((snapshot, run.clone())),
             Err(why) => error = Some(why),
         }
     }
 
-    match matches.into_iter().max_by_key(|(_, run)| run.started_unix_s) {
+    let best = matches
+        .into_iter()
+        .max_by_key(|(snapshot, run)| (snapshot.list.is_own_or_unowned(run), run.started_unix_s));
+    match best {
         Some(newest) => Ok(newest),
         None => Err(error.context("no coordinator")?.into()),
     }
@@ -397,6 +400,7 @@ fn score(run: &SeenRun) -> String {
     }
 
     let score = PassRate::new(run.passed_n as usize, without_verdict, run.problems_n as usize);
+    let score = score.with_mean(run.uneven_mean);
     format!("{}, {without_verdict} without a verdict", score.text(2))
 }
 

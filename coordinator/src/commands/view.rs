@@ -13,16 +13,14 @@ use crate::console::exit_code::{self, WithHint as _};
 use crate::console::messages::note;
 use crate::console::signals::ShutdownSignals;
 use crate::console::table::print;
+use crate::request::DEFAULT_OUTPUT_DIR;
 use crate::saved::page_server::PageServer;
-
-/// The default output directory for runs.
-const DEFAULT_DIR: &str = "baseline_outputs";
 
 /// Arguments of `coordinator view`.
 #[derive(Debug, Args)]
 pub struct ViewArgs {
     /// Run directories, or directories that contain them
-    #[arg(value_name = "RUN_DIR", default_value = DEFAULT_DIR)]
+    #[arg(value_name = "RUN_DIR", default_value = DEFAULT_OUTPUT_DIR)]
     dirs: Vec<PathBuf>,
     /// Loopback address to serve the pages on; port 0 picks a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:0")]
@@ -35,7 +33,7 @@ pub struct ViewArgs {
 pub async fn run(args: &ViewArgs) -> anyhow::Result<()> {
     // If a coordinator is specified, the default directory need not exist, because all runs may be on another host.
     let needs_dirs =
-        args.at.options() == AccessOptions::default() || args.dirs != [PathBuf::from(DEFAULT_DIR)];
+        args.at.options() == AccessOptions::default() || args.dirs != [PathBuf::from(DEFAULT_OUTPUT_DIR)];
     if needs_dirs && let Some(missing) = args.dirs.iter().find(|dir| !dir.is_dir()) {
         return Err(
             exit_code::usage(format!("there is no directory `{}`", missing.display())).hint(
@@ -49,7 +47,7 @@ pub async fn run(args: &ViewArgs) -> anyhow::Result<()> {
     let pages = PageServer::open(args.listen, args.dirs.clone(), &args.at.options(), &security).await?;
     let mut signals = ShutdownSignals::listen().context("listen for signals")?;
     print(&format!("{pages}\n"))?;
-    note!("open this address in a browser; Ctrl-C ends it");
+    note!("open this link in a browser, and give it only to people who may see these runs; Ctrl-C ends it");
 
     pages.warn_if_unreachable();
 

@@ -15,7 +15,7 @@ use super::values::{directory_name, percent};
 use crate::data::problem_cache::ProblemCache;
 use crate::request::judging::{FLAGS_FOR_NEW_RUNS, FLAGS_FOR_STORED_RUNS};
 use crate::request::machine::Machine;
-use crate::request::{AnswerSource, RunRequest, Stages};
+use crate::request::{AnswerSource, DEFAULT_OUTPUT_DIR, RunRequest, Stages};
 
 /// Arguments of `coordinator run`.
 #[derive(Clone, Debug, Args)]
@@ -67,7 +67,7 @@ pub struct RunArgs {
         long,
         value_name = "DIR",
         env = "ROUNDHOUSE_OUTPUT_DIR",
-        default_value = "baseline_outputs",
+        default_value = DEFAULT_OUTPUT_DIR,
         help_heading = "Output"
     )]
     pub output_dir: PathBuf,

@@ -4,7 +4,7 @@ use clap::Args;
 use roundhouse_runtime::access::CoordinatorArgs;
 
 use crate::client::CoordinatorConnection;
-use crate::client::find::find;
+use crate::client::find::{LastRun, find};
 use crate::client::seen::SeenRun;
 use crate::console::table::print_json_or;
 
@@ -26,9 +26,9 @@ pub struct RunAt {
 }
 
 impl RunAt {
-    pub(crate) async fn find(&self) -> anyhow::Result<(CoordinatorConnection, SeenRun)> {
+    pub(crate) async fn find(&self, last: LastRun) -> anyhow::Result<(CoordinatorConnection, SeenRun)> {
         let client = CoordinatorConnection::new(&self.at.options())?;
-        let run = find(&client, &self.run).await?;
+        let run = find(&client, &self.run, last).await?;
         Ok((client, run))
     }
 

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::*;
-use crate::client::find::find;
+use crate::client::find::{LastRun, find};
 
 /// The timeout for waiting on a condition.
 const WAIT_MAX: Duration = Duration::from_secs(30);
@@ -81,7 +81,10 @@ async fn client_sees_more_runs_than_one_page() {
         let listed = Vec::from_iter(list.runs.iter().skip(1_024).map(|run| run.run));
         assert_eq!((listed, list.more), (older, more));
     }
-    assert_eq!(find(&client, "00000002").await.unwrap().run, finished.run);
+    assert_eq!(
+        find(&client, "00000002", LastRun::Own).await.unwrap().run,
+        finished.run
+    );
 
     // A single page says that there are more.
     let request = v1::ListRunsRequest {

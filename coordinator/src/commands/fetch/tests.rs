@@ -12,7 +12,7 @@ use roundhouse_proto::wire::v1;
 
 use super::*;
 use crate::client::fake::{Fake, file, status};
-use crate::client::find::find;
+use crate::client::find::{LastRun, find};
 use crate::client::run_files::fetch_summary;
 use crate::client::transfer::FetchError;
 
@@ -61,7 +61,7 @@ impl FetchFixture {
 
     async fn fetch(&self) -> anyhow::Result<PathBuf> {
         let client = self.fake.client();
-        let run = find(&client, "last").await?;
+        let run = find(&client, "last", LastRun::OwnOrAnyones).await?;
         let out = self.here.path().join("out");
         let path = fetch_into(&client, &run, &out, 1_000, self.here.path()).await?;
         Ok(path.strip_prefix(self.here.path()).unwrap().to_owned())

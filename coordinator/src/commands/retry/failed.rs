@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
     use crate::client::fake::{Fake, status};
-    use crate::client::find::find;
+    use crate::client::find::{LastRun, find};
     use roundhouse_tests::run_fixture::{FINISHED, Fixture};
 
     #[derive(Debug, Parser)]
@@ -258,7 +258,7 @@ mod tests {
         let args = TestCli::try_parse_from(["retry", "last", "--failed"])
             .unwrap()
             .retry;
-        let run = find(&client, "last").await.unwrap();
+        let run = find(&client, "last", LastRun::OwnOrAnyones).await.unwrap();
         let expected = FailedProblems {
             positions: [2, 4].into(),
             open_count: 1,

@@ -9,7 +9,7 @@ use roundhouse_proto::RunId;
 use roundhouse_proto::amounts::amount;
 
 use super::DeleteArgs;
-use crate::client::find::{FindError, PREFIX_CHARS_MIN, pick};
+use crate::client::find::{FindError, LastRun, PREFIX_CHARS_MIN, pick};
 use crate::client::seen::{RunList, SeenDamaged, SeenRun};
 use crate::console::exit_code::{self, WithHint as _};
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
@@ -124,7 +124,7 @@ impl DeleteArgs {
             ];
             candidates.retain(|run| finished.contains(&run.state) || self.state.contains(&run.state));
         } else {
-            let named = self.named(&listed.runs, &listed.damaged, listed.more)?;
+            let named = self.named(listed)?;
             candidates.retain(|run| named.contains(&run.run));
         }
 
@@ -144,7 +144,13 @@ impl DeleteArgs {
         Ok(candidates.into_iter().skip(self.keep.unwrap_or(0)).collect())
     }
 
-    fn named(&self, runs: &[SeenRun], damaged: &[SeenDamaged], more: bool) -> anyhow::Result<Vec<RunId>> {
+    fn named(&self, listed: &RunList) -> anyhow::Result<Vec<RunId>> {
+        let damaged = &listed.damaged;
+        let last = match self.data_dir {
+            Some(_) => LastRun::Anyones,
+            None => LastRun::Own,
+        };
+
         let mut named = Vec::new();
         for name in &self.runs {
             let is_named = |run: &&SeenDamaged| {
@@ -152,7 +158,7 @@ impl DeleteArgs {
             };
             let damaged_matches: Vec<RunId> = damaged.iter().filter(is_named).map(|run| run.run).collect();
 
-            match (damaged_matches.as_slice(), pick(name, runs, more)) {
+            match (damaged_matches.as_slice(), pick(name, listed, last)) {
                 ([], Ok(run)) => named.push(run.run),
                 ([], Err(error)) => return Err(error.into()),
                 ([only], Err(FindError::None { .. })) => named.push(*only),

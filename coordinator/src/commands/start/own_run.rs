@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use anyhow::{anyhow, ensure};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command};
+use roundhouse_core::Owner;
 use roundhouse_core::record::{JobOutcome, StoredRecords};
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::run::method_version::MethodVersion;
 use roundhouse_core::views::status::RunState;
-use roundhouse_core::{Owner, OwnerKind};
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
@@ -115,7 +115,7 @@ impl OwnRun {
 
         let entries = server.registry.entries().into_iter();
         for entry in entries.filter_map(|entry| server.registry.find(entry.run)) {
-            let is_own = entry.name.is_empty() && owner().continues(entry.owner.as_ref());
+            let is_own = entry.name.is_empty() && Owner::for_start_command().continues(entry.owner.as_ref());
             if is_own && entry.run.is_from_digest() && !server.registry.is_set_aside(entry.run) {
                 let spec = RunSpec::from_stored(&blobs.read(&entry.spec)?)?;
                 // The server continues its runs by itself, so it does not matter which are complete.
@@ -168,7 +168,7 @@ impl OwnRun {
                 listed: None,
             };
             let reply = submissions
-                .submit(request, Some(owner()))
+                .submit(request, Some(Owner::for_start_command()))
                 .await
                 .map_err(|status| anyhow!("failed to submit the run: {}", status.message()))?;
 
@@ -199,11 +199,6 @@ pub(super) fn count_answered(stored: &StoredRecords) -> BTreeMap<RunId, u64> {
         }
     }
     counts
-}
-
-/// Returns the owner of the run. The operator who starts the coordinator has the rights of an admin.
-fn owner() -> Owner {
-    Owner::new("start", OwnerKind::Admin)
 }
 
 /// Returns the message for a run that was already submitted.

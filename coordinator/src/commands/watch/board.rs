@@ -9,9 +9,9 @@ use roundhouse_proto::RunId;
 use roundhouse_proto::wire::v1;
 use roundhouse_runtime::CoordinatorAccess;
 
-use crate::client::find::pick;
+use crate::client::find::{LastRun, pick};
 use crate::client::listing::RunScope;
-use crate::client::seen::{SeenRun, SeenWorker};
+use crate::client::seen::{RunList, SeenRun, SeenWorker};
 use crate::client::snapshot::CoordinatorSnapshot;
 use crate::client::{AccessOptions, ClientError, CoordinatorConnection, local_runs};
 
@@ -75,13 +75,15 @@ impl DashboardData {
         let mut board = Self::from_snapshots(&answers, None);
 
         if let Some(asked) = asked {
-            let has_more = |answers: &[CoordinatorSnapshot]| answers.iter().any(|answer| answer.list.more);
-            if has_more(&answers) && pick(asked, &board.runs, true).is_err() {
+            let mut list = board.to_list(&answers);
+            let is_found = pick(asked, &list, LastRun::Own).is_ok();
+            if list.more && !is_found {
                 sources.scope.set(RunScope::All);
                 answers = sources.poll().await?;
                 board = Self::from_snapshots(&answers, None);
+                list = board.to_list(&answers);
             }
-            board.chosen = Some(pick(asked, &board.runs, has_more(&answers))?.run);
+            board.chosen = Some(pick(asked, &list, LastRun::OwnOrAnyones)?.run);
         }
 
         Ok(board.with_details(&answers).await)
@@ -138,6 +140,16 @@ impl DashboardData {
             workers,
             chosen,
             ..Self::default()
+        }
+    }
+
+    /// Returns the runs of all coordinators as one list. Only the last answer can be a cluster's, whose runs have owners.
+    fn to_list(&self, answers: &[CoordinatorSnapshot]) -> RunList {
+        RunList {
+            runs: self.runs.clone(),
+            more: answers.iter().any(|answer| answer.list.more),
+            caller: answers.last().and_then(|answer| answer.list.caller.clone()),
+            ..RunList::default()
         }
     }
 

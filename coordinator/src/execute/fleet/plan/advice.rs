@@ -16,10 +16,7 @@ use crate::client::run_files::fetch_summary;
 use crate::messages::list::MessageList;
 use crate::plan::directory::ends_with_id;
 use crate::plan::{Action, Step, neighbours, renewal};
-use crate::request::{Fleet, RunRequest};
-
-/// The directory in which `run` keeps its experiments by default.
-const LOCAL_OUTPUT_DIR: &str = "baseline_outputs";
+use crate::request::{DEFAULT_OUTPUT_DIR, Fleet, RunRequest};
 
 impl RunPreparer<'_> {
     pub(super) async fn advise(&self, run: &RunRequest<Fleet>, step: &Step, messages: &mut MessageList) {
@@ -59,7 +56,7 @@ impl RunPreparer<'_> {
             return;
         }
 
-        let dir = Path::new(LOCAL_OUTPUT_DIR).join(name);
+        let dir = Path::new(DEFAULT_OUTPUT_DIR).join(name);
         let entries = dir.read_dir().into_iter().flatten().flatten();
         let local_count = entries
             .filter(|entry| ends_with_id(&entry.file_name().to_string_lossy()))

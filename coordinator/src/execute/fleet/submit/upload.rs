@@ -173,7 +173,7 @@ mod tests {
 
     use super::*;
     use crate::client::fake::Fake;
-    use crate::client::find::find;
+    use crate::client::find::{LastRun, find};
 
     fn spec() -> RunSpec {
         (*Fixture::sample().run.spec).clone()
@@ -211,7 +211,10 @@ mod tests {
         assert_eq!((second.run, second.repeated), (asked.run, true));
         assert_eq!((fake.written().len(), fake.known().submitted.len()), (2, 1));
         assert_eq!(
-            find(&client, &asked.run.to_string()).await.unwrap().dir,
+            find(&client, &asked.run.to_string(), LastRun::Own)
+                .await
+                .unwrap()
+                .dir,
             second.dir
         );
     }
