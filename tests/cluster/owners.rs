@@ -118,7 +118,8 @@ fn same_command_gives_each_owner_their_own_run() {
             assert!(done(&fleet, "admin", list).stdout.contains(&format!("  {who}  ")));
         }
     }
-    assert_eq!(data(&fleet, "anna", "status last --json")["run"], runs[2]);
+    assert_eq!(data(&fleet, "anna", "status last --json")["run"], runs[0]);
+    assert_eq!(data(&fleet, "admin", "status last --json")["run"], runs[2]);
     let chosen = done(&fleet, "ben", "runs delete --mine --state active --dry-run").stdout;
     assert!(
         chosen.lines().count() == 1 && chosen.contains(&runs[1][..8]),

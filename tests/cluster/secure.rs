@@ -174,7 +174,12 @@ fn cancel_requires_admin() {
         &cancel,
         "error: the credential `client` is for clients, but this request is only allowed for admins",
     );
-    assert_code(&fleet.client(&["cancel", "last"]), 0);
+
+    let run = submitted.stdout.split_whitespace().next().unwrap();
+    let not_own = fleet.client(&["cancel", "last"]);
+    assert_refused(&not_own, "error: `last` is your newest run");
+    assert!(not_own.stderr.contains(&run[..8]), "{not_own:#?}");
+    assert_code(&fleet.client(&["cancel", run]), 0);
 }
 
 #[test]

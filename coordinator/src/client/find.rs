@@ -6,7 +6,7 @@ use std::path::Path;
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
 use roundhouse_runtime::rpc::RUNS_MAX;
-use roundhouse_text::run_id::SHORT_CHARS_MIN;
+use roundhouse_text::run_id::{SHORT_CHARS_MIN, brief};
 
 use super::CoordinatorConnection;
 use super::listing::RunScope;
@@ -47,7 +47,10 @@ pub enum FindError {
         more: bool,
     },
     /// The name is `last`, and all runs have other owners.
-    NoOwnRun,
+    NoOwnRun {
+        /// The newest of them.
+        newest: RunId,
+    },
     /// The name is that of an experiment.
     Experiment {
         /// The user's input.
@@ -87,10 +90,13 @@ impl Diagnose for FindError {
                      {PREFIX_CHARS_MIN} characters, its directory, or `{LAST}`"
                 ))
             }
-            Self::NoOwnRun => Diagnostic::new(format!(
+            Self::NoOwnRun { newest } => Diagnostic::new(format!(
                 "`{LAST}` is your newest run, and none of the runs is yours"
             ))
-            .hint("to change another owner's run, give its id, which `coordinator status` shows"),
+            .hint(format!(
+                "to change another owner's run, give its id; the newest is {}",
+                brief(*newest)
+            )),
             Self::Experiment { asked } => Diagnostic::new(format!(
                 "`{asked}` is an experiment, and this command takes a run"
             ))
@@ -179,7 +185,7 @@ pub fn pick<'a>(asked: &str, list: &'a RunList, last: LastRun) -> Result<&'a See
     {
         let own = runs.iter().find(|run| list.is_own_or_unowned(run));
         return match last {
-            LastRun::Own => own.ok_or(FindError::NoOwnRun),
+            LastRun::Own => own.ok_or(FindError::NoOwnRun { newest: newest.run }),
             LastRun::OwnOrAnyones => Ok(own.unwrap_or(newest)),
             LastRun::Anyones => Ok(newest),
         };
@@ -354,7 +360,12 @@ mod tests {
         }
 
         list.runs[2].owner = person("ben");
-        assert_eq!(place_in(&list, LAST, LastRun::Own), Err(FindError::NoOwnRun));
+        assert_eq!(
+            place_in(&list, LAST, LastRun::Own),
+            Err(FindError::NoOwnRun {
+                newest: list.runs[0].run
+            })
+        );
         assert_eq!(place_in(&list, LAST, LastRun::OwnOrAnyones), Ok(0));
 
         for kind in [OwnerKind::Unverified, OwnerKind::Admin] {

@@ -53,6 +53,7 @@ fn result(id: &str, letter: char) -> Value {
         'O' => json!({"outcome": "open"}),
         _ => json!({"passed_public": letter != 'f'}),
     };
+    result["counts_as_failed"] = matches!(letter, 'C' | 'R').into();
     result["instance_id"] = json!(id);
     result["passed"] = json!("Pun".contains(letter));
     result
