@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use minijinja::{AutoEscape, Environment, ErrorKind, Template, UndefinedBehavior, Value};
 use roundhouse_proto::{Digest, GenerationMethod, PromptSet, Speaker, TesterMode};
-use roundhouse_text::template::{BoundedText, STEPS_MAX, TOO_LONG, TOO_MANY_STEPS};
+use roundhouse_text::template::{BoundedText, STEPS_MAX, TEXT_BYTES_MAX, TOO_MANY_STEPS};
 use strum::VariantArray;
 
 /// Declares the templates in the order in which a session first needs them. Each entry has a variant, a file name and a
@@ -70,6 +70,12 @@ impl Prompt {
         }
     }
 }
+
+/// How much longer a prompt may be than the values of its variables. A worker holds several copies of a prompt for each of its
+/// slots, so the bound for a field's text would let one run exhaust its memory. No model's context takes this much.
+const ADDED_BYTES_MAX: usize = 32 << 20;
+/// Says that a prompt has exceeded that bound.
+const TOO_LONG: &str = "its text is over 32 MiB longer than its variables, or longer than 512 MiB";
 
 /// The description of the system message template, which has no built-in version.
 const SYSTEM_PURPOSE: &str = "the system message of every call; there is none unless you add `system.j2`";
@@ -405,7 +411,8 @@ fn render_bounded(
     template: &Template<'_, '_>,
     variables: BTreeMap<&'static str, Value>,
 ) -> Result<String, minijinja::Error> {
-    let mut text = BoundedText::default();
+    let given_bytes: usize = variables.values().filter_map(Value::as_str).map(str::len).sum();
+    let mut text = BoundedText::new(TEXT_BYTES_MAX.min(given_bytes + ADDED_BYTES_MAX));
     template.render_captured_to(Value::from(variables), &mut text)?;
     Ok(text.into_string())
 }
@@ -503,7 +510,7 @@ mod tests {
     #[test]
     fn template_past_its_bounds_fails_with_its_name() {
         let endless = "{% for a in range(99999) %}{% for b in range(99999) %}{% endfor %}{% endfor %}";
-        let huge = "{% set text = 'x' * 1000000 %}{% for a in range(99999) %}{{ text }}{% endfor %}";
+        let huge = "{% set text = 'x' * 1000000 %}{% for a in range(40) %}{{ text }}{% endfor %}";
         let doubling = "{% set all = namespace(text='x') %}\
                         {% for a in range(99) %}{% set all.text = all.text ~ all.text %}{% endfor %}";
 

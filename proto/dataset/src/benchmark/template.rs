@@ -12,7 +12,7 @@ use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Va
 use roundhouse_proto::language::words;
 use roundhouse_text::line::one_line;
 use roundhouse_text::quote::quoted;
-use roundhouse_text::template::{BoundedText, STEPS_MAX, TOO_LONG, TOO_MANY_STEPS};
+use roundhouse_text::template::{BoundedText, STEPS_MAX, TEXT_BYTES_MAX, TOO_MANY_STEPS};
 
 use crate::error::RowError;
 use crate::rows::{is_arguments, nested, python, tested_function, texts_of};
@@ -259,7 +259,7 @@ impl Template {
             .environment
             .get_template(&self.name)
             .expect("the environment has this template");
-        let mut text = BoundedText::default();
+        let mut text = BoundedText::new(TEXT_BYTES_MAX);
         if let Err(error) = template.render_captured_to(context.clone(), &mut text) {
             return Err(self.explain(&error, template.source(), &context, row));
         }
@@ -422,7 +422,7 @@ fn refusal(reason: &str) -> Error {
 fn describe_error(name: &str, error: &Error) -> String {
     let reason = match error.kind() {
         ErrorKind::OutOfFuel => TOO_MANY_STEPS.to_owned(),
-        ErrorKind::WriteFailure => TOO_LONG.to_owned(),
+        ErrorKind::WriteFailure => "the text is longer than 512 MiB".to_owned(),
         kind => error.detail().map_or_else(|| kind.to_string(), str::to_owned),
     };
 

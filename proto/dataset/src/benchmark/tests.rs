@@ -323,7 +323,10 @@ fn rows_are_rejected_if_they_would_skew_scores() {
             format!("{FIELDS}{PAIRS}[[tests]]\nfield = 'nothing'\n"),
             "field `nothing`: expected tests, since its entry is not `optional`, found null",
         ),
-        (statement(endless), "the template takes too many steps"),
+        (
+            statement(endless),
+            "the template takes too many steps, or builds too much text",
+        ),
         (
             format!("{FIELDS}{PAIRS}[[tests]]\nfield = 'hiden'\n"),
             "field `hiden` is missing",
