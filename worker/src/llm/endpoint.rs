@@ -142,7 +142,7 @@ impl Endpoint {
     }
 
     /// Returns a warning if a key now goes to the server without encryption.
-    pub(super) fn eavesdropping_warning(&self) -> Option<String> {
+    pub fn eavesdropping_warning(&self) -> Option<String> {
         let has_key_file = self.key.is_some() && !self.sending.is_key_from_environment;
         let sends_key = has_key_file || (self.has_key() && !self.withholds_secrets());
         if !sends_key || !self.url.is_open_to_eavesdroppers() {

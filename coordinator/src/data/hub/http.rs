@@ -22,7 +22,7 @@ use serde::Deserialize;
 use super::Hub;
 use super::cache::{Checksum, is_commit};
 use super::error::DownloadError;
-use crate::console::messages::note;
+use crate::console::messages::{note, warning};
 
 /// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -192,6 +192,9 @@ impl HubClient {
             }
             let mut response = request.send().await.map_err(|error| transport(url, error))?;
             if is_withheld && self.gate.open_if_refused(response.status()) {
+                warning!(
+                    "your token for the hub is sent unencrypted, because `HF_ENDPOINT` starts with `http://`"
+                );
                 continue;
             }
 

@@ -6,7 +6,7 @@ use roundhouse_proto::{ApiFormat, Completion, ReportedModel, Sampling, SessionSe
 use roundhouse_results::sentences::fill;
 use roundhouse_runtime::endpoint::{ANTHROPIC_ENDPOINT, ModelServer, unsent_headers};
 use roundhouse_runtime::log::Message;
-use roundhouse_worker::llm::endpoint::{EndpointError, with_keys};
+use roundhouse_worker::llm::endpoint::{Endpoint, EndpointError, with_keys};
 use roundhouse_worker::llm::models::{self, ModelClients};
 use roundhouse_worker::llm::remote::{CallOptions, DeliveryMode, ModelCheckError, TrialSettings};
 use roundhouse_worker::llm::{CallKind, protocol};
@@ -120,6 +120,11 @@ pub(crate) async fn check(
     let Some((server, why)) = unfit.first() else {
         return Ok(());
     };
+
+    // No worker will start, which would give this warning.
+    for warning in endpoints.iter().filter_map(Endpoint::eavesdropping_warning) {
+        warning!("{warning}");
+    }
 
     let hint = hint(why, || key_hint(server));
     Err(exit_code::usage(format!("`{}`: {why}", server.url)).hint(hint))
