@@ -335,6 +335,9 @@ impl<W: Write> RunConsole<W> {
         if let Some(line) = texts.official_score(figures.suites.as_ref()) {
             self.line(&line);
         }
+        if let Some(line) = texts.uneven_samples_line(pass_at_1) {
+            self.line(line);
+        }
         if let Some(line) = texts.packages.points_line(figures.points, figures.points_range) {
             self.line(&line);
         }

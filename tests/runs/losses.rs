@@ -281,6 +281,7 @@ fn every_problem_weighs_the_same_however_many_samples_it_has() {
 
     assert_has(&place.coordinator(&arguments).stdout, "Pass@1: 25.00% (5/8)");
     assert_has(&report(&place.run_dir()), "Pass@1: 25.00% (5/8)");
+    assert_has(&report(&place.run_dir()), "the mean of their shares");
     assert_eq!(summary(&place)["pass_at_1"], 25.0);
 
     let mut fleet = Fleet::start();
@@ -290,4 +291,9 @@ fn every_problem_weighs_the_same_however_many_samples_it_has() {
         "Pass@1: 25.00% (5/8)",
     );
     assert_has(&fleet.client(&["status", "last"]).stdout, "25.00%");
+    let watched = fleet.client(&["watch", "--once"]).stdout;
+    assert!(
+        watched.contains("Pass@1: 25.0%") && !watched.contains("62.5"),
+        "{watched}"
+    );
 }

@@ -189,6 +189,8 @@ words! {
         problems_joined "  - 测试与程序在同一进程中运行的题目: {} (这样的程序可以伪造判定结果)" "  - Problems whose tests ran in the program's process: {} (such a program can forge its verdict)",
         /// The line that counts the samples with a value that could not be copied. Also used in REPORT.txt.
         samples_uncopied "有值无法在程序与测试之间精确复制的样本: {} (计为失败, 但可能是正确的; 在基准中设置 `separate = false` 可在同一进程中评测)" "Samples with a value that could not be copied exactly between program and tests: {} (they count as failed but may be right; `separate = false` in the benchmark judges them in one process)",
+        /// Follows scores that are means over problems.
+        uneven_samples "  - 各题的样本数不同, 因此得分是各题通过率的平均值" "  - The problems have different numbers of samples, so a score is the mean of their shares",
         /// Counts the samples that `evaluate --partial` has left out.
         samples_not_generated "原运行未完成、因而未评测的样本: {} (简单的题目通常先完成, 因此得分可能高于完整运行)" "Samples left out because their run had not finished them: {} (easy problems tend to finish first, so the whole run may score lower)",
         /// Names what the sandbox could not provide. Also used in REPORT.txt and in the pages.
@@ -271,6 +273,11 @@ impl Texts {
     pub fn pass_at_1_range(&self, score: PassRate) -> Option<String> {
         let without_verdict = score.range?.without_verdict;
         Some(fill(self.pass_at_1_range, &[&score.text(2), &without_verdict]))
+    }
+
+    /// Returns the line that explains a score which is not the quotient of its counts.
+    pub fn uneven_samples_line(&self, score: PassRate) -> Option<&'static str> {
+        score.differs_from_counts().then_some(self.uneven_samples)
     }
 
     /// Formats the line that follows Pass@1, if the run has the official judge's score beside it.

@@ -200,12 +200,7 @@ pub fn pass_at_1(run: &SeenRun) -> String {
     match run.scored_count() {
         _ if run.later_stage().is_some() => "-".to_owned(),
         0 => "-".to_owned(),
-        scored
-            if scored == run.problems_n
-                && let Some(mean) = run.uneven_mean =>
-        {
-            format!("{:.2}%", mean.low_percent())
-        }
+        _ if let Some(mean) = run.final_uneven_score() => format!("{mean:.2}%"),
         scored => format!("{:.2}%", percent(run.passed_n as f64, scored as f64)),
     }
 }

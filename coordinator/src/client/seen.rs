@@ -217,6 +217,14 @@ impl SeenRun {
             .saturating_add(self.failed_errors_n)
     }
 
+    /// Returns Pass@1 in percent, if all samples have verdicts and the problems have different numbers of them.
+    pub fn final_uneven_score(&self) -> Option<f64> {
+        let mean = self
+            .uneven_mean
+            .filter(|_| self.scored_count() == self.problems_n)?;
+        Some(mean.low_percent())
+    }
+
     /// Whether the run has stopped with samples that have no verdict. It then has no single score. Its easiest problems may
     /// have finished first, so their rate would mislead.
     pub fn has_stopped_without_score(&self) -> bool {

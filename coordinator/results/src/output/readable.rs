@@ -203,6 +203,9 @@ impl ReportText {
         if let Some(line) = texts.official_score(summary.suites.as_ref()) {
             self.line(&line);
         }
+        if let Some(line) = texts.uneven_samples_line(pass_at_1) {
+            self.line(line);
+        }
         if let Some(line) = texts.packages.points_line(summary.points, summary.points_range) {
             self.line(&line);
         }

@@ -4,6 +4,9 @@ use roundhouse_core::views::tally::{MeanShare, SampleTally};
 use roundhouse_text::number::percent;
 use serde::{Deserialize, Serialize};
 
+/// A smaller difference between two percentages comes from rounding.
+const PERCENT_ROUNDING: f64 = 1e-6;
+
 /// The share of some samples that have passed. Every problem has the same weight in it.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PassRate {
@@ -61,6 +64,11 @@ impl PassRate {
             None => format!("{:.decimals$}%", self.lowest()),
         };
         format!("{share} ({passed}/{total})")
+    }
+
+    /// Whether it differs from the quotient of its counts, as a mean over problems can.
+    pub(crate) fn differs_from_counts(&self) -> bool {
+        (self.lowest() - percent(self.passed as f64, self.total as f64)).abs() > PERCENT_ROUNDING
     }
 
     /// Returns the percentage, or the lower end of its range.

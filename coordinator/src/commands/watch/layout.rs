@@ -152,7 +152,7 @@ fn runs(words: &PageTexts, runs: &[SeenRun]) -> DisplayTable {
             short(run.run, chars),
             words.state_name(run.as_str()).to_owned(),
             format!("{}/{}", run.settled_count(), run.problems_n),
-            pass_at(run).map_or("-".to_owned(), |pass| format!("{:.1}%", pass.rate)),
+            shown_score(run).map_or("-".to_owned(), |score| format!("{:.1}%", score.rate)),
             time(run.active_ms),
             run.cost_usd.map(|cost| usd(cost.dollars())).unwrap_or_default(),
             run.model.clone(),
@@ -162,11 +162,24 @@ fn runs(words: &PageTexts, runs: &[SeenRun]) -> DisplayTable {
     DisplayTable::new(words.runs, columns, runs.iter().map(row))
 }
 
-fn pass_at(run: &SeenRun) -> Option<PassAt> {
+/// Pass@1 so far, in percent.
+struct ShownScore {
+    rate: f64,
+    /// A status lacks the counts for the interval of a mean over problems.
+    interval: Option<(f64, f64)>,
+}
+
+fn shown_score(run: &SeenRun) -> Option<ShownScore> {
     if run.later_stage().is_some() || run.has_stopped_without_score() {
         return None;
     }
-    so_far(run.passed_n, run.scored_count())
+    if let Some(rate) = run.final_uneven_score() {
+        return Some(ShownScore { rate, interval: None });
+    }
+
+    let PassAt { rate, low, high, .. } = so_far(run.passed_n, run.scored_count())?;
+    let interval = Some((low, high));
+    Some(ShownScore { rate, interval })
 }
 
 fn figures(words: &PageTexts, run: &SeenRun) -> Vec<String> {
@@ -176,11 +189,11 @@ fn figures(words: &PageTexts, run: &SeenRun) -> Vec<String> {
         .collect();
     let done = fill(words.done, &[&run.settled_count(), &run.problems_n]);
     let mut progress = format!("[{bar}] {done}");
-    if let Some(pass) = pass_at(run) {
-        progress += &format!(
-            "{GAP}Pass@1: {:.1}% ({:.1}-{:.1})",
-            pass.rate, pass.low, pass.high
-        );
+    if let Some(ShownScore { rate, interval }) = shown_score(run) {
+        progress += &format!("{GAP}Pass@1: {rate:.1}%");
+        if let Some((low, high)) = interval {
+            progress += &format!(" ({low:.1}-{high:.1})");
+        }
     }
 
     let counts = [
