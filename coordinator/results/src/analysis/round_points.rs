@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use roundhouse_core::views::summary::{ProblemSummary, RoundSummary, RunSummary};
-use roundhouse_proto::ProblemSpec;
 use roundhouse_proto::package::scoring::Points;
+use roundhouse_proto::{EvaluationReport, ProblemSpec};
 
 use crate::files::blobs::BlobReader;
 use crate::files::error::ReportError;
@@ -41,21 +41,32 @@ pub(super) fn by_round(
         .collect())
 }
 
-/// Returns the points of a round's program, or `None` if its problem has none or the program has no verdict.
-pub(super) fn points_of(
+/// Reads a round's report, if its program has failed.
+pub(super) fn report_of_failure(
     spec: &ProblemSpec,
     round: &RoundSummary,
     blobs: &dyn BlobReader,
-) -> Result<Option<f64>, ReportError> {
-    if spec.points_max.is_none() || round.outcome.is_pass() == Some(true) {
-        return Ok(spec.points_max);
-    }
-    let Some(report) = &round.report else {
-        return Ok(None);
-    };
+) -> Result<Option<EvaluationReport>, ReportError> {
+    let report = round
+        .report
+        .as_ref()
+        .filter(|_| round.outcome.is_pass() == Some(false));
+    report.map(|report| read_report(spec, report, blobs)).transpose()
+}
 
-    let points = read_report(spec, report, blobs)?.points;
-    Ok(Some(points.map_or(0.0, Points::earned)))
+/// Returns the points of a round's program, or `None` if its problem has none or the program has no verdict. `failure` comes
+/// from [`report_of_failure`].
+pub(super) fn points_of(
+    spec: &ProblemSpec,
+    round: &RoundSummary,
+    failure: Option<&EvaluationReport>,
+) -> Option<f64> {
+    let points_max = spec.points_max?;
+    if round.outcome.is_pass() == Some(true) {
+        return Some(points_max);
+    }
+
+    Some(failure?.points.map_or(0.0, Points::earned))
 }
 
 /// A session that has ended keeps the share of its last program.
@@ -69,7 +80,11 @@ fn shares_of(
     let mut shares = vec![without_program; round_count];
 
     for round in &problem.rounds {
-        let of_points = SampleTableRow::share_of(points_of(spec, round, blobs)?, spec.points_max);
+        let failure = match spec.points_max {
+            Some(_) => report_of_failure(spec, round, blobs)?,
+            None => None,
+        };
+        let of_points = SampleTableRow::share_of(points_of(spec, round, failure.as_ref()), spec.points_max);
         let of_verdict = round.outcome.is_pass().map(f64::from);
         shares[round.round as usize..].fill(of_points.or(of_verdict));
     }

@@ -6,12 +6,11 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::limits::pricing::Money;
 use roundhouse_core::views::summary::{ProblemSummary, RoundOutcome, RoundSummary, RunSummary};
-use roundhouse_proto::{ProblemSpec, SessionEvent, Speaker};
+use roundhouse_proto::{EvaluationReport, ProblemSpec, SessionEvent, Speaker};
 
 use super::round_points;
 use crate::files::blobs::BlobReader;
 use crate::files::error::ReportError;
-use crate::files::judged::read_report;
 use crate::files::ledger;
 use crate::files::test_runs::has_second_round;
 use crate::model::scores::{RoundEffect, RoundPoints, RoundResult, RoundStatistics, TesterAccuracy};
@@ -190,19 +189,14 @@ impl RoundResult {
             RoundOutcome::Judged { passed, .. } => (Some(*passed), None),
             RoundOutcome::Error(failure) => (None, Some(failure.message.clone())),
         };
-        let skipped_tests = match &round.report {
-            Some(report) if round.outcome.is_pass() == Some(false) => {
-                read_report(spec, report, blobs)?.skipped()
-            }
-            Some(_) | None => 0,
-        };
+        let report = round_points::report_of_failure(spec, round, blobs)?;
 
         Ok(Self {
             round: round.round,
             passed: round.outcome.is_pass(),
             passed_tests,
-            skipped_tests,
-            points: round_points::points_of(spec, round, blobs)?,
+            skipped_tests: report.as_ref().map_or(0, EvaluationReport::skipped),
+            points: round_points::points_of(spec, round, report.as_ref()),
             tester: round.passed_its_tests,
             error,
         })
