@@ -464,6 +464,57 @@ fn checkpoint_that_a_worker_loads_anew_is_measured_again() {
 }
 
 #[test]
+fn open_run_waits_for_the_checkpoint_that_began_it() {
+    let (place, mut fleet) = (lab(), Fleet::start());
+    let lab = place.path().join("lab");
+    let serve = format!(
+        "env -C '{}' {SERVE} {}",
+        lab.display(),
+        lab.join("m.gguf").display()
+    );
+    let serve_weights = |fleet: &mut Fleet, weights: &str| {
+        write(&place, "m.gguf", weights);
+        fleet.join(
+            &[
+                "--role=gen",
+                "--slots=1",
+                "--no-stream",
+                "--model=good",
+                "--serve",
+                &serve,
+            ],
+            &[],
+        )
+    };
+    let wait_for_status = |fleet: &Fleet, text: &str| {
+        wait_until(text, || fleet.client(&["status", "last"]).stdout.contains(text));
+    };
+    fleet.join(&["--role=eval"], &[]);
+
+    let first = serve_weights(&mut fleet, "old");
+    let submit =
+        "submit --model=good --method=direct --problems=first.jsonl --samples=2 --budget-tokens=1 --wait";
+    let stopped = fleet.client_in(&lab, &Vec::from_iter(submit.split(' ')));
+    assert_eq!(
+        (stopped.code, events(&place, "call").len()),
+        (Some(3), 1),
+        "{stopped:#?}"
+    );
+    fleet.kill_worker(first);
+    fleet.kill_coordinator();
+    fleet.restart_coordinator();
+
+    serve_weights(&mut fleet, "new");
+    fleet.client(&["resume", "last", "--budget-tokens=100000000"]);
+    wait_for_status(&fleet, "checkpoint was overwritten");
+    assert_eq!(events(&place, "call").len(), 1);
+
+    serve_weights(&mut fleet, "old");
+    wait_for_status(&fleet, "100.00% of 2 finished");
+    assert_eq!(events(&place, "call").len(), 2);
+}
+
+#[test]
 fn worker_serves_its_model_until_it_dies_too_often() {
     let (place, mut fleet) = (lab(), Fleet::start());
     let lab = place.path().join("lab");

@@ -351,6 +351,9 @@ pub fn stuck_hint(stuck: &StallReason, servers: &[ModelServer], resume: &str) ->
         StallReason::NoArguments => {
             format!("press Ctrl-C, then resume with `{resume}`")
         }
+        StallReason::OtherCheckpoint => {
+            format!("press Ctrl-C, restore the model's files, then resume with `{resume}`")
+        }
         StallReason::NoMethod { .. } => {
             format!("press Ctrl-C, restore the method's file, then resume with `{resume}`")
         }

@@ -375,6 +375,7 @@ impl Coordinator {
             (Language::Python3, None, None) => JobRequirements::Nothing,
             (language, endpoint, method) => JobRequirements::Session {
                 endpoint,
+                checkpoint: run.checkpoint,
                 language,
                 method,
                 has_arguments: external.is_some_and(|method| !method.arguments.is_empty()),

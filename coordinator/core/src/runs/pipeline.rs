@@ -160,6 +160,8 @@ pub(crate) struct Run {
     /// Whether any of the run's programs has been judged.
     pub(crate) has_verdicts: bool,
     pub(crate) copy_stage: CopyStage,
+    /// The hash of the model's files behind the run's own answers, if its workers serve the model themselves.
+    pub(crate) checkpoint: Option<u64>,
 }
 
 /// The result of [`Run::reopen`].
@@ -218,6 +220,7 @@ impl Run {
             calls: RunCallTotals::default(),
             lengths: DurationEstimates::default(),
             trial: MethodTrial::default(),
+            checkpoint: None,
             generation_open: 0,
             problems_open: 0,
             error_count: 0,
@@ -300,6 +303,10 @@ impl Run {
         }
         if event.is_answer() {
             problem.callers.push(caller);
+            let own_caller = caller.filter(|caller| !caller.is_copied);
+            self.checkpoint = self
+                .checkpoint
+                .or(own_caller.and_then(|caller| caller.checkpoint));
         } else if event.depends_on_host() {
             problem.senders.push(sender);
         }

@@ -55,6 +55,7 @@ impl Coordinator {
         let missing = match role {
             Role::Gen => self
                 .endpoint_missing(run)
+                .or_else(|| self.checkpoint_missing(run))
                 .or_else(|| self.source_missing(now, run))
                 .or_else(|| self.method_missing(run)),
             Role::Eval => self.interpreter_missing(run),
@@ -99,6 +100,7 @@ impl Coordinator {
         let language = run.spec.session.newest_language();
         let needs = JobRequirements::Session {
             endpoint: None,
+            checkpoint: None,
             language,
             method: None,
             has_arguments: false,
@@ -123,6 +125,14 @@ impl Coordinator {
         let refusal = self.fleet.last_refusal(name);
         let name = name.map(str::to_owned);
         refusal.or(Some(StallReason::NoEndpoint { name }))
+    }
+
+    /// Returns a stall reason if the run's endpoint is served only from other files than those that have answered it.
+    fn checkpoint_missing(&self, run: &Run) -> Option<StallReason> {
+        let answered = run.checkpoint?;
+        let mut offers = self.fleet.servers(run.record.endpoint.as_deref()?);
+        let is_replaced = offers.all(|(_, offer)| offer.checkpoint.is_some_and(|served| served != answered));
+        is_replaced.then_some(StallReason::OtherCheckpoint)
     }
 
     /// Returns a stall reason if all generation workers that can reach the run's model lack its external method.

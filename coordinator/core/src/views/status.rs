@@ -41,6 +41,11 @@ pub enum StallReason {
         /// The endpoint's name, or None if the run accepts any endpoint but no worker offers one.
         name: Option<String>,
     },
+    /// The workers serve the run's model from other files than those that have answered so far.
+    #[error(
+        "the model's checkpoint was overwritten after the run began, so its samples would come from two models"
+    )]
+    OtherCheckpoint,
     /// The run does not specify an endpoint, and the workers offer several.
     #[error("the run does not name an endpoint, and the workers offer several: {}", names.join(", "))]
     ManyEndpoints { names: Vec<String> },

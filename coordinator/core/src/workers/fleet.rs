@@ -57,17 +57,23 @@ impl ConnectedWorker {
             JobRequirements::Nothing => true,
             JobRequirements::Session {
                 endpoint,
+                checkpoint,
                 language,
                 method,
                 has_arguments,
             } => {
                 let knows_language =
                     language == Language::Python3 || self.hello.session_languages.contains(&language);
+                let has_checkpoint = |offer: &EndpointOffer| {
+                    checkpoint
+                        .zip(offer.checkpoint)
+                        .is_none_or(|(needed, served)| needed == served)
+                };
 
                 knows_language
                     && method.is_none_or(|method| method.is_among(&self.hello.methods))
                     && (self.hello.allows_method_arguments || !has_arguments)
-                    && endpoint.is_none_or(|name| self.replicas(name).next().is_some())
+                    && endpoint.is_none_or(|name| self.replicas(name).any(has_checkpoint))
             }
             JobRequirements::Evaluation {
                 language,

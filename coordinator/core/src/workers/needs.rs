@@ -13,6 +13,8 @@ pub(crate) enum JobRequirements<'a> {
     /// Requires support for the language, and access to the endpoint with a key that has not been rejected.
     Session {
         endpoint: Option<&'a str>,
+        /// The model's files that have answered so far. A worker that serves other files must not add samples.
+        checkpoint: Option<u64>,
         language: Language,
         /// The external method that must be installed on the worker.
         method: Option<MethodSelector<'a>>,
@@ -39,6 +41,7 @@ impl<'a> JobRequirements<'a> {
             Self::Nothing => "".into(),
             Self::Session {
                 endpoint: Some(name),
+                checkpoint: None,
                 language: Language::Python3,
                 method: None,
                 has_arguments: false,

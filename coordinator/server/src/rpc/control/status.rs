@@ -219,6 +219,9 @@ fn hint(stuck: &StallReason, url: &CoordinatorUrl) -> String {
             alternatives(&VENDORS.map(|vendor| vendor.key_variable))
         ),
         StallReason::NoEndpoint { name: Some(name) } => with_a_key(name),
+        StallReason::OtherCheckpoint => {
+            "start a worker that serves the earlier files; to measure the new ones, cancel this run and submit it again".to_owned()
+        }
         StallReason::ManyEndpoints { .. } => {
             "cancel the run and submit it again with `--endpoint NAME`, or keep only the workers of one \
              endpoint"
