@@ -21,6 +21,7 @@ use crate::limits::pricing::RunBudget;
 use crate::owner::Owner;
 use crate::run::{CallLimits, RunSpec};
 pub use crate::runs::losses::LossRepeats;
+use crate::views::tally::MeanShare;
 
 /// A pause that a user requested.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,7 +155,7 @@ pub struct RunTotals {
     pub failed_errors_n: u32,
     /// Present only if the problems have different numbers of samples.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub uneven_mean: Option<crate::views::tally::MeanShare>,
+    pub uneven_mean: Option<MeanShare>,
     /// The number of samples whose examples ended with an infrastructure error.
     #[serde(default)]
     pub examples_errors_n: u32,

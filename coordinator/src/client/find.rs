@@ -179,7 +179,8 @@ pub async fn candidates(client: &CoordinatorConnection, asked: &str) -> anyhow::
 /// # Errors
 /// Fails unless exactly one run matches.
 pub fn pick<'a>(asked: &str, list: &'a RunList, last: LastRun) -> Result<&'a SeenRun, FindError> {
-    let (runs, more) = (&list.runs[..], list.more);
+    let runs = &list.runs;
+    let more = list.more;
     if asked == LAST
         && let Some(newest) = runs.first()
     {

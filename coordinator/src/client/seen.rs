@@ -219,10 +219,10 @@ impl SeenRun {
 
     /// Returns Pass@1 in percent, if all samples have verdicts and the problems have different numbers of them.
     pub fn final_uneven_score(&self) -> Option<f64> {
-        let mean = self
-            .uneven_mean
-            .filter(|_| self.scored_count() == self.problems_n)?;
-        Some(mean.low_percent())
+        if self.scored_count() < self.problems_n {
+            return None;
+        }
+        self.uneven_mean.map(MeanShare::low_percent)
     }
 
     /// Whether the run has stopped with samples that have no verdict. It then has no single score. Its easiest problems may

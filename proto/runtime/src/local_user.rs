@@ -97,7 +97,7 @@ impl ConnectionEnds {
     }
 }
 
-/// Adds the ways on for a user who has reached somebody else's coordinator.
+/// Adds the ways on for a user who has reached another user's coordinator.
 pub fn with_sharing_hints(refusal: Diagnostic) -> Diagnostic {
     refusal
         .hint(

@@ -113,10 +113,7 @@ impl Endpoint {
         if self.withholds_secrets() {
             let reduced = RequestSecrets {
                 url: &self.url,
-                key: self
-                    .key
-                    .as_ref()
-                    .filter(|_| !self.sending.is_key_from_environment),
+                key: self.key_from_file(),
                 headers: None,
             };
             let response = build(reduced).send().await?;
@@ -136,6 +133,13 @@ impl Endpoint {
         }
     }
 
+    fn key_from_file(&self) -> Option<&ApiKey> {
+        if self.sending.is_key_from_environment {
+            return None;
+        }
+        self.key.as_ref()
+    }
+
     fn withholds_secrets(&self) -> bool {
         let has_any = self.sending.is_key_from_environment || !self.headers.as_map().is_empty();
         has_any && !self.sending.gate.is_open()
@@ -143,8 +147,7 @@ impl Endpoint {
 
     /// Returns a warning if a key now goes to the server without encryption.
     pub fn eavesdropping_warning(&self) -> Option<String> {
-        let has_key_file = self.key.is_some() && !self.sending.is_key_from_environment;
-        let sends_key = has_key_file || (self.has_key() && !self.withholds_secrets());
+        let sends_key = self.key_from_file().is_some() || (self.has_key() && !self.withholds_secrets());
         if !sends_key || !self.url.is_open_to_eavesdroppers() {
             return None;
         }

@@ -18,6 +18,7 @@ use crate::owner::Owner;
 use crate::record::{LossRepeats, UserPause};
 use crate::run::RunSpec;
 use crate::views::summary::ProblemOutcome;
+use crate::views::tally::MeanShare;
 
 /// Why a run cannot make progress.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
@@ -364,7 +365,7 @@ pub struct RunView {
     /// Those of them that count as failed. See [`crate::views::summary::ProblemSummary::counts_as_failed`].
     pub failed_error_count: u32,
     /// Pass@1, if the problems have different numbers of samples.
-    pub uneven_mean: Option<super::tally::MeanShare>,
+    pub uneven_mean: Option<MeanShare>,
     /// The number of problems whose session has ended.
     pub generated_count: u32,
     pub ready_job_count: u32,

@@ -11,6 +11,7 @@ use crate::leases::history::LostCalls;
 use crate::record::{AnswerOrigin, UserPause, WindowDecrease};
 use crate::run::RunSpec;
 use crate::views::status::RunState;
+use crate::views::tally::SampleScore;
 
 /// Outcome of one problem.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,15 +100,14 @@ impl ProblemSummary {
         self.outcome.has_verdict() || self.counts_as_failed
     }
 
-    /// Returns what the sample adds to a score that it has earned if `is_earned` is set.
-    pub fn score_if(&self, is_earned: bool) -> super::tally::SampleScore {
-        use super::tally::SampleScore::{Failed, Passed, Unknown};
+    /// Returns what the sample adds to a score. `is_earned` says whether it has passed that score's tests.
+    pub fn score_if(&self, is_earned: bool) -> SampleScore {
         if is_earned {
-            Passed
+            SampleScore::Passed
         } else if self.is_scored() {
-            Failed
+            SampleScore::Failed
         } else {
-            Unknown
+            SampleScore::Unknown
         }
     }
 

@@ -47,11 +47,10 @@ pub(super) fn report_of_failure(
     round: &RoundSummary,
     blobs: &dyn BlobReader,
 ) -> Result<Option<EvaluationReport>, ReportError> {
-    let report = round
-        .report
-        .as_ref()
-        .filter(|_| round.outcome.is_pass() == Some(false));
-    report.map(|report| read_report(spec, report, blobs)).transpose()
+    match &round.report {
+        Some(report) if round.outcome.is_pass() == Some(false) => read_report(spec, report, blobs).map(Some),
+        Some(_) | None => Ok(None),
+    }
 }
 
 /// Returns the points of a round's program, or `None` if its problem has none or the program has no verdict. `failure` comes

@@ -180,9 +180,9 @@ impl HubClient {
             let mut request = http
                 .request(method.clone(), next.clone())
                 .header(ACCEPT_ENCODING, "identity");
-            let token = self.authorization.as_ref().filter(|_| is_of_hub);
-            let is_withheld = token.is_some() && !self.gate.is_open();
-            if let Some(authorization) = token
+            let is_withheld = is_of_hub && self.authorization.is_some() && !self.gate.is_open();
+            if let Some(authorization) = &self.authorization
+                && is_of_hub
                 && !is_withheld
             {
                 request = request.header(AUTHORIZATION, authorization.clone());
