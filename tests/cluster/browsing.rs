@@ -189,9 +189,10 @@ fn live_pages_are_escaped_and_self_contained() {
         ]),
         0,
     );
-    let site = pages_of(&fleet);
+    let link = pages_of(&fleet);
+    let site = format!("http://{}/", link.split('/').nth(2).unwrap());
 
-    browser.open(&site);
+    browser.open(&link);
     browser.click("#runs a");
     wait_for_text(browser, "Generation (2 waiting)");
     assert_renders_safely(browser);

@@ -5,6 +5,7 @@ pub mod details;
 pub(crate) mod explain;
 pub mod explanation;
 pub mod figures;
+pub mod outage;
 pub mod status;
 pub mod summary;
 pub mod tally;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use roundhouse_proto::{ErrorCause, LOSS_REPEATS_MAX, SessionEvent, StopReason};
 
 use super::{ProblemState, Run};
+use crate::views::outage::{ServerResponse, ends_in_outage};
 
 impl Run {
     /// Returns the positions of the samples whose method has crashed or timed out, or whose prompt is always rejected.
@@ -47,27 +48,23 @@ impl Run {
     }
 
     /// Whether the rejections are due to their prompts. A relay may reject a request once for no reason, so they must have
-    /// outlasted all repeats. A wrong setting or an expired key has every request rejected from some moment on, so the
-    /// server must have answered a later problem, unless only the last one is left.
+    /// outlasted all repeats.
     fn are_rejections_final(&self) -> bool {
-        if self.record.loss_repeats.sessions < LOSS_REPEATS_MAX {
-            return false;
-        }
-        let Some(last_answered) = self.problems.iter().rposition(ProblemState::has_generated) else {
-            return false;
-        };
+        let samples = self.spec.problems.iter().zip(&self.problems);
+        let responses =
+            samples.map(|(spec, problem)| (self.spec.data_set.row_of(spec), server_response(problem)));
 
-        let later_samples = self
-            .spec
-            .problems
-            .iter()
-            .zip(&self.problems)
-            .skip(last_answered + 1);
-        let rejected_rows: BTreeSet<u32> = later_samples
-            .filter(|(_, problem)| is_refused(problem))
-            .map(|(spec, _)| self.spec.data_set.row_of(spec))
-            .collect();
-        rejected_rows.len() <= 1
+        self.record.loss_repeats.sessions >= LOSS_REPEATS_MAX && !ends_in_outage(responses)
+    }
+}
+
+fn server_response(problem: &ProblemState) -> ServerResponse {
+    if problem.has_generated() {
+        ServerResponse::Answered
+    } else if is_refused(problem) {
+        ServerResponse::Rejected
+    } else {
+        ServerResponse::Unknown
     }
 }
 

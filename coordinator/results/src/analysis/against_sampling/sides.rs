@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use roundhouse_core::views::outage::{ServerResponse, ends_in_outage};
 use roundhouse_proto::StopReason;
 use serde::Serialize;
 
@@ -45,6 +46,8 @@ pub(super) struct Try<'r> {
     pub(super) row: &'r SampleTableRow,
     pub(super) fate: Fate,
     pub(super) sample: JudgedSample,
+    /// Whether a refusal of this sample may be due to an outage rather than to its prompt.
+    is_in_outage: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -193,11 +196,14 @@ impl<'r> Side<'r> {
     ) -> Self {
         let mut problems = BTreeMap::<&str, Vec<Try<'_>>>::new();
         for (stage, run) in runs.iter().copied().enumerate() {
+            let has_outage = ends_in_outage(run.rows.iter().map(|row| (row.problem(), server_response(row))));
             for row in run.rows.iter().filter(|row| common.contains(id(row))) {
-                problems
-                    .entry(id(row))
-                    .or_default()
-                    .push(Try::new(row, stage, unjudged_examples));
+                problems.entry(id(row)).or_default().push(Try::new(
+                    row,
+                    stage,
+                    unjudged_examples,
+                    has_outage,
+                ));
             }
         }
 
@@ -263,11 +269,20 @@ fn reached_count(tries: &[Try<'_>]) -> usize {
     count
 }
 
-/// Marks a problem's samples as refused if all of them were, and a run has blamed the prompt rather than an outage. One such
-/// sample is enough: a later stage may have no other problem, by which its run could tell the two apart.
+fn server_response(row: &SampleTableRow) -> ServerResponse {
+    if row.result.has_verdict() {
+        ServerResponse::Answered
+    } else if row.error_cause == Some(ErrorCause::Refusal) {
+        ServerResponse::Rejected
+    } else {
+        ServerResponse::Unknown
+    }
+}
+
+/// Marks a problem's samples as refused if all of them were, and at least one outside an outage. One is enough, because a later
+/// stage may have no other problem, and then looks like an outage.
 fn mark_refused_prompt(tries: &mut [Try<'_>]) {
-    let is_final = tries.iter().any(|one| one.row.is_scored());
-    if !is_final || !tries.iter().all(Try::is_refusal) {
+    if tries.iter().all(|one| one.is_in_outage) || !tries.iter().all(Try::is_refusal) {
         return;
     }
 
@@ -281,11 +296,12 @@ fn mark_refused_prompt(tries: &mut [Try<'_>]) {
 }
 
 impl<'r> Try<'r> {
-    fn new(row: &'r SampleTableRow, stage: usize, unjudged_examples: Fate) -> Self {
+    fn new(row: &'r SampleTableRow, stage: usize, unjudged_examples: Fate, run_has_outage: bool) -> Self {
+        let is_in_outage = run_has_outage && !row.is_scored();
         let fate = match row.error_cause {
             Some(ErrorCause::Crash) => Fate::Crashed,
             // A later prompt is the sample's own, so the other samples say nothing about it.
-            Some(ErrorCause::Refusal) if row.tokens > 0 && row.counts_as_failed => Fate::Refused,
+            Some(ErrorCause::Refusal) if row.tokens > 0 && !is_in_outage => Fate::Refused,
             _ if !row.result.has_verdict() => Fate::Missing,
             _ if row.examples_unjudged => unjudged_examples,
             _ => Fate::Judged,
@@ -299,7 +315,12 @@ impl<'r> Try<'r> {
             sample.passed_public = Some(false);
             sample.public_score = None;
         }
-        Self { row, fate, sample }
+        Self {
+            row,
+            fate,
+            sample,
+            is_in_outage,
+        }
     }
 
     pub(super) fn ends_retrying(&self) -> bool {

@@ -53,7 +53,6 @@ fn result(id: &str, letter: char) -> Value {
         'O' => json!({"outcome": "open"}),
         _ => json!({"passed_public": letter != 'f'}),
     };
-    result["counts_as_failed"] = matches!(letter, 'C' | 'R').into();
     result["instance_id"] = json!(id);
     result["passed"] = json!("Pun".contains(letter));
     result
@@ -189,7 +188,7 @@ fn crashes_and_refusals_are_failures() {
         (50.0, Some(100.0))
     );
 
-    let refused = compare(&["PPR", "RRR"], &["P", "R"], 100);
+    let refused = compare(&["RRR", "PPR"], &["R", "P"], 100);
     assert_eq!(
         (
             refused.problems,
@@ -198,6 +197,17 @@ fn crashes_and_refusals_are_failures() {
         ),
         (20, 30, 10)
     );
+}
+
+#[test]
+fn refusals_that_last_until_the_end_are_an_outage() {
+    let baseline = ["Pf", "Pf", "Pf"];
+
+    let recovered = compare(&baseline, &["R", "R", "P"], 100);
+    assert_eq!((recovered.method.refused, recovered.method.missing), (20, 0));
+
+    let broken = compare(&baseline, &["P", "R", "R"], 100);
+    assert_eq!((broken.method.refused, broken.method.missing), (0, 20));
 }
 
 #[test]
