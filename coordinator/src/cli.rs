@@ -265,7 +265,12 @@ fn request_for(words: &[String], messages: &mut MessageList) -> anyhow::Result<R
     if let CoordinatorCommand::Run(args) = command {
         Ok(args.into_request(None))
     } else if let CoordinatorCommand::Evaluate(args) = command {
-        args.local_request(&subcommand_flags(&CoordinatorCli::command(), &matches), messages)
+        let requests =
+            args.local_requests(&subcommand_flags(&CoordinatorCli::command(), &matches), messages)?;
+        let [request] = requests
+            .try_into()
+            .map_err(|_| anyhow!("expected only one path for `--samples`"))?;
+        Ok(request)
     } else {
         bail!("expected `run` or `evaluate`")
     }

@@ -348,7 +348,7 @@ impl<W: Write> RunConsole<W> {
         if let Some(judgeable) = &figures.judgeable {
             self.fill(texts.judgeable, &[&judgeable.text(1)]);
         }
-        for line in texts.packages.categories(&figures.by_category) {
+        for line in texts.packages.categories(&figures.by_category, true) {
             self.line(&line);
         }
         for line in texts.suites(figures.suites.as_ref()) {

@@ -51,7 +51,7 @@ pub struct LocalExperiment {
 /// Runs that are submitted to a coordinator.
 #[derive(Clone, Debug)]
 pub struct FleetRequest {
-    /// The runs. There are several only in an experiment.
+    /// The runs. There are several only in an experiment, or for several samples files.
     pub runs: Vec<RunRequest<Fleet>>,
     /// The runs' subdirectory of the coordinator's output directory. It may be empty.
     pub subdirectory: String,
@@ -213,6 +213,14 @@ impl<Place: Clone> RunRequest<Place> {
         match &self.answers {
             AnswerSource::StoredRun(dir) => Some(dir),
             AnswerSource::Model | AnswerSource::Samples(_) => None,
+        }
+    }
+
+    /// Returns the file or directory of the programs, if they are given.
+    pub fn samples_path(&self) -> Option<&Path> {
+        match &self.answers {
+            AnswerSource::Samples(samples) => Some(&samples.path),
+            AnswerSource::Model | AnswerSource::StoredRun(_) => None,
         }
     }
 

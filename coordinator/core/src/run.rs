@@ -411,6 +411,9 @@ pub struct RunSpec {
     /// Set for a run of an external method.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method_version: Option<MethodVersion>,
+    /// The user's name for the method that wrote the given programs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub given_method: Option<String>,
     /// Difficulty and tags, keyed by 1-based data set row. Problems with neither are omitted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub categories: BTreeMap<u32, ProblemCategory>,
@@ -456,6 +459,7 @@ impl RunSpec {
             observed: ObservedFacts::default(),
             checked_models: None,
             method_version: None,
+            given_method: None,
             categories: BTreeMap::new(),
             problems: Vec::new(),
         }

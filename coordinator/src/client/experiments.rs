@@ -77,7 +77,7 @@ impl From<v1::Caveat> for SeenCaveat {
 }
 
 impl ExperimentPart {
-    pub(super) fn new(part: v1::ExperimentPart, name: Option<&str>) -> Result<Self, WireError> {
+    pub(super) fn new(part: v1::ExperimentPart, name: Option<&str>, method: &str) -> Result<Self, WireError> {
         let fields = FieldReader::new("ExperimentPart");
         let baseline = if part.baseline.is_empty() {
             None
@@ -87,7 +87,7 @@ impl ExperimentPart {
 
         Ok(Self {
             name: one_line(name.unwrap_or_default(), NAME_CHARS_MAX),
-            method: one_line(&part.method, NAME_CHARS_MAX),
+            method: one_line(method, NAME_CHARS_MAX),
             stage: usize::try_from(part.stage).ok().filter(|number| *number > 0),
             baseline,
             held: part.held,

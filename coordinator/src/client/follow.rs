@@ -204,6 +204,8 @@ impl From<&SeenRun> for ProgressCounts {
             tokens: run.usage.total(),
             cost: run.cost_usd,
             in_progress: run.in_progress(),
+            uneven_mean: run.uneven_mean,
+            time_left: run.time_left,
         }
     }
 }

@@ -163,6 +163,7 @@ pub fn runs_table(runs: &[SeenRun]) -> String {
         "PASS@1",
         "ERRORS",
         "MODEL",
+        "METHOD",
         "DATA SET",
         "OWNER",
         "DIRECTORY",
@@ -176,6 +177,7 @@ pub fn runs_table(runs: &[SeenRun]) -> String {
             listed_pass_at_1(run),
             run.errors_n.to_string(),
             run.model.clone(),
+            if run.method.is_empty() { "-" } else { &run.method }.to_owned(),
             run.data_set.clone(),
             run.owner.as_ref().map_or("-", |owner| &owner.name).to_owned(),
             run.dir.clone(),
@@ -200,7 +202,7 @@ pub fn pass_at_1(run: &SeenRun) -> String {
     match run.scored_count() {
         _ if run.later_stage().is_some() => "-".to_owned(),
         0 => "-".to_owned(),
-        _ if let Some(mean) = run.final_uneven_score() => format!("{mean:.2}%"),
+        _ if let Some(mean) = run.uneven_score() => format!("{mean:.2}%"),
         scored => format!("{:.2}%", percent(run.passed_n as f64, scored as f64)),
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
 use roundhouse_core::record::UserPause;
-use roundhouse_core::views::status::{CallsInProgress, IncompleteCause, PauseCause, RunState};
+use roundhouse_core::views::status::{CallsInProgress, IncompleteCause, PauseCause, RunState, TimeLeft};
 use roundhouse_core::views::tally::MeanShare;
 use roundhouse_core::{Owner, OwnerKind, ProgressEvent};
 use roundhouse_proto::link::EndpointOffer;
@@ -79,10 +79,15 @@ pub struct SeenRun {
     pub cost_may_be_incomplete: bool,
     /// The time that coordinators have spent on the run, in milliseconds.
     pub active_ms: u64,
+    /// When the run is expected to end, serialised as the key `left_ms` or `idle_ms`.
+    #[serde(flatten)]
+    pub time_left: Option<TimeLeft>,
     /// When the run was submitted, in local time.
     pub started: String,
     /// The model's name.
     pub model: String,
+    /// The method, with its version and its arguments. It is empty for given programs whose method has no name.
+    pub method: String,
     /// The model's endpoint, or empty if none has been chosen yet.
     pub endpoint: String,
     /// The data set's name.
@@ -217,12 +222,11 @@ impl SeenRun {
             .saturating_add(self.failed_errors_n)
     }
 
-    /// Returns Pass@1 in percent, if all samples have verdicts and the problems have different numbers of them.
-    pub fn final_uneven_score(&self) -> Option<f64> {
-        if self.scored_count() < self.problems_n {
-            return None;
-        }
-        self.uneven_mean.map(MeanShare::low_percent)
+    /// Returns Pass@1 so far in percent, if the problems have different numbers of samples.
+    pub fn uneven_score(&self) -> Option<f64> {
+        self.uneven_mean
+            .filter(|_| self.scored_count() > 0)
+            .map(MeanShare::judged_percent)
     }
 
     /// Whether the run has stopped with samples that have no verdict. It then has no single score. Its easiest problems may
@@ -294,6 +298,10 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             by: name(&pause.by),
             reason: reason(&pause.reason),
         });
+        let time_left = status.time_left.map(|time| match time {
+            v1::run_status::TimeLeft::LeftMs(left_ms) => TimeLeft::About { left_ms },
+            v1::run_status::TimeLeft::IdleMs(idle_ms) => TimeLeft::Stalled { idle_ms },
+        });
 
         Ok(Self {
             run: RunId(fields.uuid("run", &status.run)?),
@@ -309,6 +317,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
                 |(low_billionths, high_billionths)| MeanShare {
                     low_billionths,
                     high_billionths,
+                    judged_billionths: status.mean_judged_billionths,
                 },
             ),
             generated_n: status.generated_n,
@@ -324,8 +333,10 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             cost_may_be_incomplete: status.cost_may_be_incomplete,
             cost_usd: status.cost_micros.map(Money::from_micros),
             active_ms: status.active_ms,
+            time_left,
             started: name(&status.started),
             model: name(&status.model),
+            method: name(&status.method),
             endpoint: name(&status.endpoint),
             data_set: name(&status.data_set),
             generation_slots: fields.number("generation_slots", status.generation_slots)?,
@@ -342,7 +353,7 @@ impl TryFrom<v1::RunStatus> for SeenRun {
             unwritten: reason(&status.unwritten),
             experiment: status
                 .experiment
-                .map(|part| ExperimentPart::new(part, status.subdirectory.as_deref()))
+                .map(|part| ExperimentPart::new(part, status.subdirectory.as_deref(), &status.method))
                 .transpose()?,
             subdirectory: status.subdirectory,
             failure_warning: hinted_lines(&status.failure_warning, REASON_CHARS_MAX),

@@ -3,13 +3,15 @@
 
 #[cfg(feature = "local")]
 mod experiment;
+mod file_names;
 
 use std::fmt::Display;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::str::FromStr;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use roundhouse_proto::{ExtractionRule, GenerationMethod, Language};
 use roundhouse_runtime::address::AddressList;
 use roundhouse_storage::data_dir::STATE_DIR;
@@ -17,6 +19,7 @@ use roundhouse_storage::data_dir::STATE_DIR;
 use crate::client::{AccessOptions, CoordinatorConnection, block_on};
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::printing;
+use crate::console::verbosity;
 use crate::execute::fleet;
 use crate::flags::config::FlagValues;
 use crate::flags::judging::{HostArgs, JudgingArgs};
@@ -70,14 +73,18 @@ pub struct EvaluateArgs {
     problems: Vec<PathBuf>,
     /// The programs to judge: a samples file, a directory of samples, or a run directory
     ///
+    /// Each of several paths becomes a run, and the command ends with their table. `--model` or `--method` may then apply
+    /// to all, and each path supplies the other name.
+    ///
     /// A run's built-in benchmark and its judging flags are kept, unless other flags or another benchmark replace them.
     #[arg(
         long,
         value_name = "FILE|DIR",
+        num_args = 1..,
         required_unless_present = "resume",
         help_heading = "Problems and samples"
     )]
-    samples: Option<PathBuf>,
+    samples: Vec<PathBuf>,
     /// Judge the directory that `run --generate-only` wrote, in place
     ///
     /// The directory contains the tests and the settings. The run keeps its model, tokens and cost. Until its first
@@ -92,13 +99,16 @@ pub struct EvaluateArgs {
     /// Also judge the program of each round, if `--samples` is the directory of a local run
     #[arg(
         long,
-        conflicts_with_all = ["model", "coordinator", "access"],
+        conflicts_with_all = ["model", "method", "coordinator", "access"],
         help_heading = "Problems and samples"
     )]
     evaluate_rounds: bool,
     /// Model name to show in the reports [default: a run's own model, or the name of the samples file]
     #[arg(long, value_name = "NAME", help_heading = "Output")]
     model: Option<String>,
+    /// Method name to show in the reports [default: a run's own method, or none]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new(), help_heading = "Output")]
+    method: Option<String>,
     /// Which problems to judge.
     #[command(flatten)]
     selection: SelectionArgs,
@@ -162,6 +172,10 @@ pub struct EvaluateArgs {
 
 /// Judges the programs.
 pub fn run(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<ExitCode> {
+    if args.samples.len() > 1 {
+        verbosity::begin_experiment();
+    }
+
     if args.is_for_fleet() {
         judge_on_fleet(args, typed)
     } else {
@@ -170,9 +184,8 @@ pub fn run(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<ExitCode> 
 }
 
 fn judge_on_fleet(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<ExitCode> {
-    let run = printing(|messages| args.run_request(Fleet::default(), typed, messages))?;
     let request = FleetRequest {
-        runs: vec![run],
+        runs: printing(|messages| args.run_requests(&Fleet::default(), typed, messages))?,
         subdirectory: String::new(),
         is_experiment: false,
         reuse: Reuse::StoredRuns,
@@ -194,7 +207,12 @@ fn judge_on_fleet(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<Exi
 fn judge_here(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<ExitCode> {
     use crate::request::{Approval, LocalRequest};
 
-    let run = printing(|messages| args.local_request(typed, messages))?;
+    let mut runs = printing(|messages| args.local_requests(typed, messages))?;
+    if runs.len() > 1 {
+        return crate::execute::local::judge_each(runs);
+    }
+
+    let run = runs.remove(0);
     let run_dirs = match run.stored_run() {
         Some(dir) => experiment::run_dirs(dir)?,
         None => Vec::new(),
@@ -222,9 +240,9 @@ fn judge_here(args: &EvaluateArgs, typed: &FlagValues) -> anyhow::Result<ExitCod
 fn judge_here(args: &EvaluateArgs, _typed: &FlagValues) -> anyhow::Result<ExitCode> {
     use crate::console::exit_code::without_judge;
 
-    Err(match args.samples {
-        Some(_) => without_judge("evaluate", "add `--coordinator ADDRESS`"),
-        None => without_judge("evaluate --run", "use `--samples` with `--coordinator ADDRESS`"),
+    Err(match args.resume {
+        None => without_judge("evaluate", "add `--coordinator ADDRESS`"),
+        Some(_) => without_judge("evaluate --run", "use `--samples` with `--coordinator ADDRESS`"),
     })
 }
 
@@ -233,12 +251,12 @@ impl EvaluateArgs {
         self.coordinator.is_some() || self.access.is_some()
     }
 
-    /// Returns the request to judge on this machine.
-    pub(crate) fn local_request(
+    /// Returns the requests to judge on this machine. There is at least one.
+    pub(crate) fn local_requests(
         &self,
         typed: &FlagValues,
         messages: &mut MessageList,
-    ) -> anyhow::Result<RunRequest<Machine>> {
+    ) -> anyhow::Result<Vec<RunRequest<Machine>>> {
         let eval_workers = variable("ROUNDHOUSE_EVAL_WORKERS")?;
         if eval_workers.is_some_and(|slots| !(1..=4096).contains(&slots)) {
             return Err(usage("`ROUNDHOUSE_EVAL_WORKERS` must be from 1 to 4096"));
@@ -250,19 +268,69 @@ impl EvaluateArgs {
             output_dir: self.output_dir.clone(),
             ..Machine::default()
         };
-        self.run_request(machine, typed, messages)
+        self.run_requests(&machine, typed, messages)
     }
 
-    fn run_request<Place>(
+    /// Returns a request for each path of `--samples`, or the one for `--run`.
+    fn run_requests<Place: Clone>(
         &self,
-        place: Place,
+        place: &Place,
         typed: &FlagValues,
         messages: &mut MessageList,
-    ) -> anyhow::Result<RunRequest<Place>> {
-        let mut options = RunOptions {
+    ) -> anyhow::Result<Vec<RunRequest<Place>>> {
+        let request = |options, answers| RunRequest {
+            options,
+            answers,
+            stages: Stages::Judge,
+            baseline: None,
+            fail_under: self.fail_under,
+            place: place.clone(),
+        };
+        if self.samples.is_empty() {
+            let dir = self
+                .resume
+                .clone()
+                .expect("either `--samples` or `--run` is required");
+            return Ok(vec![request(self.options(typed), AnswerSource::StoredRun(dir))]);
+        }
+
+        let mut names = self.names_from_paths()?.into_iter();
+        let mut requests = Vec::new();
+        for path in &self.samples {
+            let mut options = self.options(typed);
+            let samples = self.sample_source(path, &mut options, messages)?;
+
+            // A run's directory has supplied its own model by now.
+            if self.model.is_some() {
+                options.given_method = names.next().or(options.given_method);
+            } else {
+                options.model = options.model.or(names.next());
+            }
+            requests.push(request(options, AnswerSource::Samples(samples)));
+        }
+        Ok(requests)
+    }
+
+    /// Returns the name that each of several paths supplies. A single path supplies none.
+    fn names_from_paths(&self) -> anyhow::Result<Vec<String>> {
+        if self.samples.len() < 2 {
+            return Ok(Vec::new());
+        }
+        if self.model.is_some() && self.method.is_some() {
+            return Err(
+                usage("`--model` and `--method` would give several samples files the same names")
+                    .hint("leave out one of the two flags, and each file's path supplies that name"),
+            );
+        }
+        file_names::distinct_names(&self.samples)
+    }
+
+    fn options(&self, typed: &FlagValues) -> RunOptions {
+        RunOptions {
             benchmark: self.benchmark.clone(),
             problems: self.problems.clone(),
             model: self.model.clone(),
+            given_method: self.method.clone(),
             selection: self.selection.clone().into(),
             language: self.language,
             extraction: self.extraction,
@@ -272,44 +340,38 @@ impl EvaluateArgs {
             files: self.output.files,
             given_flags: typed.clone(),
             ..RunOptions::default()
-        };
+        }
+    }
 
-        let answers = if let Some(path) = &self.samples {
-            let path = samples_or_one_run(path)?;
-            refuse_later_stage(&path)?;
-            options.method.choice = Some(MethodChoice::BuiltIn(GenerationMethod::Direct));
-            let is_run = path.join(STATE_DIR).exists() && self.model.is_none() && !self.is_for_fleet();
-            let mut samples = SampleSource {
-                path,
-                is_partial: self.partial,
-                keeps_sessions: is_run || self.evaluate_rounds,
-                run_content: None,
-                former_comparator: None,
-            };
-            past_run::complete(&mut options, &mut samples, messages)?;
-            if options.benchmark.is_none() && options.problems.is_empty() {
-                return Err(
-                    usage("`--samples` does not say which problems its programs solve")
-                        .hint("add `--benchmark NAME` or `--problems PATH`"),
-                );
-            }
-            AnswerSource::Samples(samples)
-        } else {
-            AnswerSource::StoredRun(
-                self.resume
-                    .clone()
-                    .expect("either `--samples` or `--run` is required"),
-            )
-        };
+    /// Describes the programs at `path`. If they are a run's, `options` get what that run has recorded.
+    fn sample_source(
+        &self,
+        path: &Path,
+        options: &mut RunOptions,
+        messages: &mut MessageList,
+    ) -> anyhow::Result<SampleSource> {
+        let path = samples_or_one_run(path)?;
+        refuse_later_stage(&path)?;
+        options.method.choice = Some(MethodChoice::BuiltIn(GenerationMethod::Direct));
 
-        Ok(RunRequest {
-            options,
-            answers,
-            stages: Stages::Judge,
-            baseline: None,
-            fail_under: self.fail_under,
-            place,
-        })
+        let keeps_names = self.model.is_none() && self.method.is_none();
+        let is_run = path.join(STATE_DIR).exists() && keeps_names && !self.is_for_fleet();
+        let mut samples = SampleSource {
+            path,
+            is_partial: self.partial,
+            keeps_sessions: is_run || self.evaluate_rounds,
+            run_content: None,
+            former_comparator: None,
+        };
+        past_run::complete(options, &mut samples, messages)?;
+
+        if options.benchmark.is_none() && options.problems.is_empty() {
+            return Err(
+                usage("`--samples` does not say which problems its programs solve")
+                    .hint("add `--benchmark NAME` or `--problems PATH`"),
+            );
+        }
+        Ok(samples)
     }
 }
 

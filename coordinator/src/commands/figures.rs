@@ -64,7 +64,7 @@ pub fn run(args: &FiguresArgs) -> anyhow::Result<()> {
     }
     if figures.is_empty() {
         bail!(Diagnostic::new("these runs have nothing to plot together").hint(
-            "a figure needs several samples, or two finished runs on the same problems with token counts; \
+            "a figure needs several samples, or two finished runs that share problems; \
              for the plots of one run, name only its directory"
         ));
     }

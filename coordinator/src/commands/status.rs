@@ -268,6 +268,9 @@ fn overview(runs: &[SeenRun], damaged: &[SeenDamaged], workers: &[SeenWorker]) -
 
     for run in runs {
         let name = short(run.run, chars);
+        if let Some(time_left) = run.time_left {
+            text += &format!("run {name}: {}\n", EN.progress.time_left(time_left));
+        }
         if let Some(calls) = calls_in_progress(run.in_progress(), &EN.progress) {
             text += &format!("run {name} has {calls}\n");
         }
@@ -338,9 +341,15 @@ fn details(run: &SeenRun) -> String {
         "" => row("model", run.model.clone()),
         endpoint => row("model", format!("{} at {endpoint}", run.model)),
     }
+    if !run.method.is_empty() {
+        row("method", run.method.clone());
+    }
 
     row("started", run.started.clone());
     row("active", format!("{:.2} s", run.active_ms as f64 / 1_000.0));
+    if let Some(time_left) = run.time_left {
+        row("estimate", EN.progress.time_left(time_left));
+    }
     row("problems", problem_counts(run));
     if run.later_stage().is_none() {
         row("Pass@1", score(run));

@@ -32,7 +32,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(4);
 /// Arguments of `coordinator watch`.
 #[derive(Debug, Args)]
 pub struct WatchArgs {
-    /// The run to show in detail: an id, an id prefix, a run directory, or `last` [default: the newest unfinished run]
+    /// The run to show in detail: an id, an id prefix, a run directory, or `last` [default: the newest working run]
     #[arg(value_name = "RUN")]
     run: Option<String>,
     /// Print the state once as plain text (the default without a terminal)

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use parking_lot::Mutex;
 use roundhouse_core::limits::pricing::Money;
-use roundhouse_core::views::status::CallsInProgress;
+use roundhouse_core::views::status::{CallsInProgress, TimeLeft};
+use roundhouse_core::views::tally::MeanShare;
 use roundhouse_proto::amounts::usd;
 use roundhouse_proto::diagnostic::Hint;
 use roundhouse_runtime::log::{self, Level, Message};
@@ -24,10 +25,6 @@ use roundhouse_text::number::{percent, thousands};
 const LINE_EVERY: Duration = Duration::from_secs(10);
 /// The interval while no sample ends, since a model may think for an hour.
 const IDLE_LINE_EVERY: Duration = Duration::from_secs(60);
-
-/// A run has stalled if no sample finishes for this time, and for this many times the mean interval between samples.
-const STALL_MIN: Duration = Duration::from_secs(20);
-const STALL_INTERVALS: f64 = 10.0;
 
 /// The progress counters of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -48,6 +45,10 @@ pub struct ProgressCounts {
     pub cost: Option<Money>,
     /// The calls that `tokens` and `cost` do not include yet.
     pub in_progress: CallsInProgress,
+    /// Pass@1, if the problems have different numbers of samples.
+    pub uneven_mean: Option<MeanShare>,
+    /// When the run is expected to end.
+    pub time_left: Option<TimeLeft>,
 }
 
 impl ProgressCounts {
@@ -61,7 +62,8 @@ impl ProgressCounts {
 
         let verdicts = self.passed + self.failed;
         if verdicts > 0 {
-            let pass_at_1 = percent(self.passed as f64, verdicts as f64);
+            let share = percent(self.passed as f64, verdicts as f64);
+            let pass_at_1 = self.uneven_mean.map_or(share, MeanShare::judged_percent);
             parts.push(fill(words.score, &[&format!("{pass_at_1:.2}")]));
         }
 
@@ -116,7 +118,6 @@ struct ProgressBars {
     evaluation: ProgressBar,
     results: ProgressBar,
     calls: ProgressBar,
-    pace: ProgressRate,
     words: &'static ProgressTexts,
     /// Whether stdout goes to the same terminal as the progress bars.
     shared: bool,
@@ -124,7 +125,7 @@ struct ProgressBars {
 
 struct ProgressLines {
     out: Box<dyn Write + Send>,
-    pace: ProgressRate,
+    problems: u64,
     words: &'static ProgressTexts,
     last: Instant,
     /// The [steps](ProgressCounts::steps) in the last line, if there has been one.
@@ -132,10 +133,10 @@ struct ProgressLines {
 }
 
 impl ProgressBars {
-    fn update(&self, counts: ProgressCounts, slots: u32, now: Instant) {
-        let left = self.pace.left(counts, slots, now, self.words).unwrap_or_default();
+    fn update(&self, counts: ProgressCounts) {
+        let left = counts.time_left.map(|time| self.words.time_left(time));
         self.generation.set_position(counts.generated);
-        self.evaluation.set_message(left);
+        self.evaluation.set_message(left.unwrap_or_default());
         self.evaluation.set_position(counts.settled);
         self.results.set_message(counts.results(self.words));
         self.calls
@@ -144,7 +145,7 @@ impl ProgressBars {
 }
 
 impl ProgressLines {
-    fn update(&mut self, counts: ProgressCounts, slots: u32, now: Instant) {
+    fn update(&mut self, counts: ProgressCounts, now: Instant) {
         let is_idle = self.last_steps == Some(counts.steps());
         let interval = if is_idle { IDLE_LINE_EVERY } else { LINE_EVERY };
         if now.saturating_duration_since(self.last) < interval {
@@ -154,12 +155,12 @@ impl ProgressLines {
         self.last_steps = Some(counts.steps());
 
         let words = self.words;
-        let problems = self.pace.problems;
+        let problems = self.problems;
         let mut stages = vec![
             format!("{} {}/{problems}", words.generation, counts.generated),
             format!("{} {}/{problems}", words.evaluation, counts.outcomes()),
         ];
-        stages.extend(self.pace.left(counts, slots, now, words));
+        stages.extend(counts.time_left.map(|time| words.time_left(time)));
 
         let mut parts = vec![stages.join(", "), counts.results(words)];
         parts.extend(calls_in_progress(counts.in_progress, words));
@@ -183,20 +184,31 @@ impl ProgressDisplay {
         }
 
         let terminal = TerminalProperties::detect();
-        let pace = ProgressRate::new(problems as u64, before, Instant::now());
+        let problems = problems as u64;
         if !terminal.bars {
-            return Self::lines_to(Box::new(MessageOutput), pace, &texts.progress);
+            return Self::lines_to(Box::new(MessageOutput), problems, Instant::now(), &texts.progress);
         }
 
-        Self::bars_on(terminal::bars().clone(), &terminal, pace, &texts.progress)
+        Self::bars_on(
+            terminal::bars().clone(),
+            &terminal,
+            problems,
+            before,
+            &texts.progress,
+        )
     }
 
-    fn lines_to(out: Box<dyn Write + Send>, pace: ProgressRate, words: &'static ProgressTexts) -> Self {
+    fn lines_to(
+        out: Box<dyn Write + Send>,
+        problems: u64,
+        started: Instant,
+        words: &'static ProgressTexts,
+    ) -> Self {
         let lines = ProgressLines {
             out,
-            last: pace.started,
+            last: started,
             last_steps: None,
-            pace,
+            problems,
             words,
         };
         Self(DisplayMode::Lines(Arc::new(Mutex::new(lines))))
@@ -205,28 +217,29 @@ impl ProgressDisplay {
     fn bars_on(
         all: MultiProgress,
         terminal: &TerminalProperties,
-        pace: ProgressRate,
+        problems: u64,
+        before: ProgressCounts,
         words: &'static ProgressTexts,
     ) -> Self {
         let style = ProgressStyle::with_template("{prefix} [{bar:20}] {pos}/{len} {msg}")
             .unwrap_or_else(|_| ProgressStyle::default_bar())
             .progress_chars("=> ");
         let bar = |name: &'static str, position: u64| {
-            let bar = ProgressBar::new(pace.problems)
+            let bar = ProgressBar::new(problems)
                 .with_style(style.clone())
                 .with_prefix(name)
                 .with_position(position);
             all.add(bar)
         };
-        let generation = bar(words.generation, pace.before.generated);
-        let evaluation = bar(words.evaluation, pace.before.settled);
+        let generation = bar(words.generation, before.generated);
+        let evaluation = bar(words.evaluation, before.settled);
 
         let line =
             ProgressStyle::with_template("{wide_msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
-        let results = all.add(ProgressBar::new(pace.problems).with_style(line.clone()));
+        let results = all.add(ProgressBar::new(problems).with_style(line.clone()));
         // Unlike a wide message, this one takes no line while it is empty.
         let optional_line = ProgressStyle::with_template("{msg}").unwrap_or_else(|_| line.clone());
-        let calls = all.add(ProgressBar::new(pace.problems).with_style(optional_line));
+        let calls = all.add(ProgressBar::new(problems).with_style(optional_line));
 
         Self(DisplayMode::Bars(Arc::new(ProgressBars {
             all,
@@ -235,7 +248,6 @@ impl ProgressDisplay {
             evaluation,
             results,
             calls,
-            pace,
             words,
             shared: terminal.shared,
         })))
@@ -250,14 +262,14 @@ impl ProgressDisplay {
         }
     }
 
-    /// Updates the counts. `slots` is the number of concurrent sessions.
-    pub fn update(&self, counts: ProgressCounts, slots: u32, now: Instant) {
+    /// Updates the counts.
+    pub fn update(&self, counts: ProgressCounts, now: Instant) {
         match &self.0 {
             DisplayMode::Nothing => {}
-            DisplayMode::Bars(bars) => bars.update(counts, slots, now),
+            DisplayMode::Bars(bars) => bars.update(counts),
             // A held line would be out of date by the time it is printed.
             DisplayMode::Lines(_) if backlog::is_held() => {}
-            DisplayMode::Lines(lines) => lines.lock().update(counts, slots, now),
+            DisplayMode::Lines(lines) => lines.lock().update(counts, now),
         }
     }
 
@@ -356,89 +368,6 @@ impl ProgressDisplay {
                 bars.all.remove(bar);
             }
         }
-    }
-}
-
-/// The data needed to estimate a run's remaining time.
-#[derive(Clone)]
-struct ProgressRate {
-    problems: u64,
-    before: ProgressCounts,
-    started: Instant,
-    last_step: Arc<Mutex<LastStep>>,
-}
-
-/// The number of generations and verdicts, and when it last changed.
-struct LastStep {
-    count: u64,
-    at: Instant,
-}
-
-impl ProgressRate {
-    fn new(problems: u64, before: ProgressCounts, started: Instant) -> Self {
-        let last_step = LastStep {
-            count: before.steps(),
-            at: started,
-        };
-        Self {
-            problems,
-            before,
-            started,
-            last_step: Arc::new(Mutex::new(last_step)),
-        }
-    }
-
-    /// Returns how long the counts have been the same.
-    fn idle_time(&self, counts: ProgressCounts, now: Instant) -> Duration {
-        let count = counts.steps();
-        let mut last_step = self.last_step.lock();
-        if last_step.count != count {
-            *last_step = LastStep { count, at: now };
-        }
-        now.saturating_duration_since(last_step.at)
-    }
-
-    /// Estimates the remaining time, such as `about 20 min left`. Returns `None` until at least `slots` problems are
-    /// done, because the fastest problems finish first and would skew the estimate. Also returns `None` once all
-    /// problems are done. During a stall that the past rate does not explain, returns the length of the stall instead.
-    fn left(
-        &self,
-        counts: ProgressCounts,
-        slots: u32,
-        now: Instant,
-        words: &ProgressTexts,
-    ) -> Option<String> {
-        let elapsed_min = now.saturating_duration_since(self.started).as_secs_f64() / 60.0;
-        let idle = self.idle_time(counts, now);
-
-        let estimate_min = |done: u64, before: u64| {
-            let done_here = done.saturating_sub(before);
-            let left = self.problems.saturating_sub(done);
-            let is_known = left == 0 || done_here >= u64::from(slots.max(1));
-            is_known.then(|| left as f64 * elapsed_min / done_here.max(1) as f64)
-        };
-        let generation_min = estimate_min(counts.generated, self.before.generated)?;
-        let evaluation_min = estimate_min(counts.settled, self.before.settled)?;
-        let left_min = generation_min.max(evaluation_min);
-        if left_min == 0.0 {
-            return None;
-        }
-
-        let idle_min = idle.as_secs_f64() / 60.0;
-        let settled_here = counts.settled.saturating_sub(self.before.settled);
-        let interval_min = (elapsed_min - idle_min) / settled_here.max(1) as f64;
-        let has_stalled = idle >= STALL_MIN && idle_min > left_min.min(STALL_INTERVALS * interval_min);
-
-        let text = if has_stalled {
-            fill(words.stalled, &[&idle.as_secs()])
-        } else if left_min < 1.0 {
-            words.seconds_left.to_owned()
-        } else if left_min < 120.0 {
-            fill(words.minutes_left, &[&format!("{left_min:.0}")])
-        } else {
-            fill(words.hours_left, &[&format!("{:.1}", left_min / 60.0)])
-        };
-        Some(text)
     }
 }
 

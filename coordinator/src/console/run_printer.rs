@@ -157,8 +157,7 @@ impl<W: Write> RunPrinter<W> {
 
     /// Shows the current counts on standard error.
     pub fn update_bars(&self) {
-        let slots = self.capacity.generation_slots;
-        self.bars.update(self.counts(), slots, Instant::now());
+        self.bars.update(self.counts(), Instant::now());
     }
 
     /// See [`Bars::pipe_for_children`].
@@ -360,6 +359,16 @@ impl<W: Write> RunPrinter<W> {
             let advice =
                 Diagnostic::new(texts.diagnosis.rounds_unreported).hint(texts.diagnosis.report_rounds);
             print_once("unreported rounds", format!("note: {advice}"));
+        }
+        if figures
+            .rounds
+            .as_ref()
+            .is_some_and(|rounds| rounds.rounds_unrevised)
+        {
+            print_once(
+                "unrevised rounds",
+                format!("note: {}", texts.diagnosis.rounds_unrevised),
+            );
         }
 
         let words = &texts.failures;

@@ -23,14 +23,14 @@ pub fn numbered(code: &str) -> Vec<String> {
 
 /// Describes a failed test, which had `input` as its standard input. Each text is cut after `lines_max` lines.
 pub fn failure(test: &TestOutcome, input: Option<&str>, lines_max: usize) -> Vec<String> {
-    let ending = match (test.signal, test.exit_code) {
-        (Some(signal), _) => format!("ended by signal {signal}"),
-        (None, Some(code)) => format!("exit code {code}"),
-        (None, None) => "no exit code".to_owned(),
+    let ending = match (test.own_signal(), test.exit_code) {
+        (Some(signal), _) => format!(", ended by signal {signal}"),
+        (None, Some(code)) => format!(", exit code {code}"),
+        (None, None) => String::new(),
     };
     let memory_mib = test.memory_bytes >> 20;
     let mut lines = vec![format!(
-        "time {:.3} s, memory {memory_mib} MiB, {ending}",
+        "time {:.3} s, memory {memory_mib} MiB{ending}",
         test.cpu_s
     )];
 

@@ -32,12 +32,14 @@ use super::tally::Tally;
 use crate::client::CoordinatorConnection;
 use crate::client::stored_runs::SubmitOutput;
 use crate::console::language;
-use crate::console::messages::{note, notice, suggestion};
+use crate::console::messages::{note, notice, print_repeats, suggestion};
+use crate::console::print_header;
 use crate::console::table::{print, print_json_or};
 use crate::console::verbosity;
 use crate::data::problem_cache::ProblemCache;
 use crate::plan::Action;
 use crate::request::{FleetOutput, FleetRequest, Reuse, RunPurpose};
+use crate::saved::comparison::print_table;
 
 /// Submits the runs of `request`, or finds them again, and follows them if it asks for that.
 ///
@@ -61,7 +63,9 @@ pub async fn execute(client: &CoordinatorConnection, request: &FleetRequest) -> 
     let submitter = Submitter::new(client, request, &plan.runs, listed).await?;
     let is_handed_over = !plan.baselines.is_empty();
     let waits = request.output == FleetOutput::Follow;
-    if !request.is_experiment {
+    if !request.is_experiment && request.runs.len() > 1 {
+        judge_sample_files(submitter, plan).await
+    } else if !request.is_experiment {
         submit_single_run(submitter, plan).await
     } else if is_handed_over && waits {
         hand_over_and_watch(submitter, plan).await
@@ -111,6 +115,35 @@ async fn submit_single_run(mut submitter: Submitter<'_>, mut plan: FleetPlan) ->
         );
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Submits a run for each samples file, follows them in order, and ends with their table.
+async fn judge_sample_files(mut submitter: Submitter<'_>, mut plan: FleetPlan) -> anyhow::Result<ExitCode> {
+    let Submitter { client, request, .. } = submitter;
+    for run in &mut plan.runs {
+        submitter.submit(run).await?;
+    }
+
+    let follower = watch::ExperimentFollower::new(client, request, &plan.runs)?;
+    let mut tally = Tally::default();
+    let mut results = Vec::new();
+    for (index, run) in plan.runs.iter().enumerate() {
+        let spec = &run.setup.built.spec;
+        verbosity::turn_to_run(Some((index + 1, plan.runs.len())));
+        print_header(spec.lang, spec.data_set.title(), None);
+
+        tally.add(index, follower.follow_and_download(spec).await?.code);
+        if tally.is_interrupted() {
+            notice!("the later runs continue in the background too");
+            return Ok(tally.exit_code());
+        }
+        results.push(follower.results_dir(spec.run));
+    }
+
+    verbosity::turn_to_run(None);
+    print_repeats();
+    print_table(&results, request.runs[0].options.lang.unwrap_or_default())?;
+    Ok(tally.exit_code())
 }
 
 /// Leaves a comparison to the coordinator, and shows it until its conclusion.

@@ -3,7 +3,7 @@
 //! Each run has its own state, model servers and Python environment. In an experiment, the next run takes the slots that
 //! the earlier ones no longer need.
 //!
-//! `experiment` is the driver's back end, and `perform` carries out one run. They use the other parts: `model`, `host`,
+//! `experiment` is the driver's back end, `sample_files` judges several files, and `perform` carries out one run. They use the other parts: `model`, `host`,
 //! `stored`, `answers` and `sharing`.
 
 mod answers;
@@ -13,6 +13,7 @@ mod model;
 mod perform;
 mod preview;
 mod run;
+mod sample_files;
 mod sharing;
 mod stored;
 
@@ -28,6 +29,7 @@ use self::model::{checkpoints, served};
 use self::perform::perform;
 pub use self::perform::{ParentProcess, host_benchmark};
 use self::run::LocalRun;
+pub use self::sample_files::judge_each;
 use self::stored::{directory, new_rules};
 use super::tally::Tally;
 use crate::console::exit_code::nothing_to_do;

@@ -44,6 +44,16 @@ pub struct SelectionArgs {
     /// Use only problems whose id contains this text
     #[arg(long, value_name = "TEXT", help_heading = "Problems and samples")]
     pub filter: Option<String>,
+    /// Use only problems of these difficulties, such as `easy,medium`
+    ///
+    /// `coordinator dataset show` lists the values that a data set has.
+    #[arg(
+        long,
+        value_name = "A,B",
+        value_delimiter = ',',
+        help_heading = "Problems and samples"
+    )]
+    pub difficulty: Vec<String>,
     /// Use only this split of the benchmark
     ///
     /// MBPP has `test` (ids 11 to 510, used in published results), `prompt`, `validation` and `train`.
@@ -68,6 +78,7 @@ impl From<SelectionArgs> for SelectionOptions {
             limit: args.limit,
             ids: args.ids,
             filter: args.filter,
+            difficulty: args.difficulty,
             split: args.split,
             since: args.since,
             until: args.until,

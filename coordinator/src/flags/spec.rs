@@ -307,6 +307,7 @@ impl From<SpecArgs> for RunOptions {
             benchmark: args.benchmark,
             problems: args.problems,
             model: args.model,
+            given_method: None,
             api: args.api,
             model_for: args.model_for,
             method: args.method.into(),

@@ -501,6 +501,7 @@ impl<'a> RunDraft<'a> {
             evaluate_rounds: options.evaluate_rounds,
             attempts_max: options.attempts_max.unwrap_or(ATTEMPTS_MAX),
             calls: self.calls.clone(),
+            given_method: options.given_method.clone(),
             categories: self.categories(),
             ..RunSpec::new(RunId(Uuid::new_v4()), started, session, data_set)
         };

@@ -62,6 +62,9 @@ pub fn complete(
     }
 
     options.model.get_or_insert_with(|| run.model.clone());
+    if options.given_method.is_none() {
+        options.given_method.clone_from(&run.given_method);
+    }
 
     if run.evaluate_rounds && !samples.keeps_sessions {
         messages.warning("the run had `--evaluate-rounds`, but only its final programs are judged");

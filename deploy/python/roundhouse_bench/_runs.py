@@ -318,7 +318,7 @@ def _subject_of(summary: dict[str, Any]) -> dict[str, str]:
         benchmark += f" ({Path(data_set['path']).name}{f' +{others}' if others > 0 else ''})"
     return {
         "model": model,
-        "method": "" if only_judges else provenance.get("method", ""),
+        "method": provenance.get("given_method", "" if only_judges else provenance.get("method", "")),
         "benchmark": benchmark,
     }
 

@@ -1,5 +1,5 @@
-//! Selects a run's problems according to `--ids`, `--split`, `--since`, `--until`, `--filter`, `--subset` and
-//! `--limit`.
+//! Selects a run's problems according to `--ids`, `--split`, `--since`, `--until`, `--filter`, `--difficulty`,
+//! `--subset` and `--limit`.
 
 mod supported;
 
@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use jiff::civil::Date;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::run::benchmark::DateWindow;
+use roundhouse_proto::run::category::count_difficulties;
 use roundhouse_proto::{Digest, Language};
 
 pub use self::supported::{SupportedProblems, UnsupportedRule, select_supported};
@@ -37,6 +38,8 @@ pub struct ProblemSelection<'a> {
     pub ids: &'a [String],
     /// A substring that the id must contain, ignoring case.
     pub filter: Option<&'a str>,
+    /// The difficulties to keep, ignoring case. An empty list selects all problems.
+    pub difficulties: &'a [String],
     /// The name of one of the benchmark's splits.
     pub split: Option<&'a str>,
     /// The earliest contest date, inclusive.
@@ -73,6 +76,15 @@ pub enum SelectionError {
         quoted(filter)
     )]
     Filtered { filter: String, candidates: usize },
+    /// No problem of the data set has this difficulty.
+    #[error("no problem has the difficulty {} (`--difficulty`)", quoted(difficulty))]
+    UnknownDifficulty { difficulty: String, known: Vec<String> },
+    /// The other criteria leave no problem with the difficulties.
+    #[error(
+        "searched {}, but none has such a difficulty (`--difficulty`)",
+        counted(candidates, "problem")
+    )]
+    OtherDifficulties { candidates: usize },
     /// The benchmark has no such split.
     #[error("{title} has no split {} (`--split`)", quoted(split))]
     UnknownSplit {
@@ -141,6 +153,15 @@ impl SelectionError {
             Self::UnknownSplit { known, .. } if !known.is_empty() => {
                 &format!("its splits are {}", joined(known, ", "))
             }
+            Self::UnknownDifficulty { known, .. } if !known.is_empty() => {
+                &format!("the difficulties are {}", joined(known, ", "))
+            }
+            Self::UnknownDifficulty { .. } => {
+                "these problems have no difficulties; `--ids` and `--filter` choose problems of any data set"
+            }
+            Self::OtherDifficulties { .. } => {
+                "leave out `--difficulty`, or the other flags that choose problems"
+            }
             Self::NoDates | Self::UnknownSplit { .. } => {
                 "`--ids` and `--filter` choose problems of any data set"
             }
@@ -199,6 +220,9 @@ pub fn select<'p>(
     }
     if let Some(filter) = selection.filter {
         retain_matching(&mut selected, filter)?;
+    }
+    if !selection.difficulties.is_empty() {
+        retain_difficulties(&mut selected, problems, selection.difficulties)?;
     }
 
     Ok(limited(selected, selection))
@@ -295,6 +319,34 @@ fn retain_matching(selected: &mut Vec<&ProblemHead>, filter: &str) -> Result<(),
             filter: filter.to_owned(),
             candidates,
         });
+    }
+    Ok(())
+}
+
+/// Applies `--difficulty`. Each value must occur among all `problems`, so that a mistyped one is never ignored.
+fn retain_difficulties(
+    selected: &mut Vec<&ProblemHead>,
+    problems: &[ProblemHead],
+    difficulties: &[String],
+) -> Result<(), SelectionError> {
+    let known = count_difficulties(problems.iter().map(ProblemHead::difficulty));
+
+    let mut wanted = Vec::new();
+    for difficulty in difficulties {
+        let lower = difficulty.trim().to_lowercase();
+        if known.iter().all(|(name, _)| name.to_lowercase() != lower) {
+            return Err(SelectionError::UnknownDifficulty {
+                difficulty: difficulty.clone(),
+                known: known.iter().map(|(name, _)| (*name).to_owned()).collect(),
+            });
+        }
+        wanted.push(lower);
+    }
+
+    let candidates = selected.len();
+    selected.retain(|problem| wanted.contains(&problem.difficulty().to_lowercase()));
+    if selected.is_empty() {
+        return Err(SelectionError::OtherDifficulties { candidates });
     }
     Ok(())
 }

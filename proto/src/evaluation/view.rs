@@ -7,6 +7,8 @@ use super::count_skipped;
 use crate::package::scoring::{GroupPoints, Points};
 use crate::{Case, CaseResult, Clip, Comparator, EvaluationReport, FailedCall, TaskType, TestSet, Verdict};
 
+/// `SIGILL`, `SIGABRT`, `SIGBUS`, `SIGFPE` and `SIGSEGV`, which only a program's own fault raises.
+const CRASH_SIGNALS: [i32; 5] = [4, 6, 7, 8, 11];
 /// The maximum number of characters shown for a differing output line, or for a value in a function call.
 const LINE_CHARS_MAX: usize = 200;
 /// The tolerance for comparing numbers when searching two outputs for their first difference.
@@ -145,6 +147,13 @@ pub fn describe_passed(passed: u32, skipped: u32, total: u32) -> String {
 }
 
 impl TestOutcome {
+    /// Returns the signal that ended the program, unless the judge sent it to stop a program that had already failed.
+    pub fn own_signal(&self) -> Option<i32> {
+        let has_crashed = self.verdict == <&str>::from(Verdict::RuntimeError);
+        self.signal
+            .filter(|signal| has_crashed || CRASH_SIGNALS.contains(signal))
+    }
+
     /// Describes the result of a test. `case` is the test itself, if it is known.
     pub fn new(task: &TaskType, comparator: Comparator, result: &CaseResult, case: Option<&Case>) -> Self {
         let is_wrong = result.verdict == Verdict::WrongAnswer && !result.not_run;

@@ -1579,9 +1579,6 @@ pub struct GetComparisonReply {
 /// The place of a run in its experiment.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExperimentPart {
-    /// The run's method, with its version and its arguments.
-    #[prost(string, tag = "1")]
-    pub method: ::prost::alloc::string::String,
     /// The number of a later stage, from 2; 0 for any other run.
     #[prost(uint64, tag = "2")]
     pub stage: u64,
@@ -3053,11 +3050,13 @@ pub struct RunStatus {
     #[prost(uint64, tag = "150")]
     pub failed_errors_n: u64,
     /// If the problems have different numbers of samples: the mean of their shares of passed samples, in billionths. The
-    /// first counts samples without a verdict as failed, and the second as passed.
+    /// first counts samples without a verdict as failed, the second as passed, and the third leaves them out.
     #[prost(uint32, optional, tag = "160")]
     pub mean_low_billionths: ::core::option::Option<u32>,
     #[prost(uint32, optional, tag = "161")]
     pub mean_high_billionths: ::core::option::Option<u32>,
+    #[prost(uint32, tag = "162")]
+    pub mean_judged_billionths: u32,
     /// Problems whose session is settled.
     #[prost(uint64, tag = "9")]
     pub generated_n: u64,
@@ -3085,6 +3084,9 @@ pub struct RunStatus {
     /// Name of the model.
     #[prost(string, tag = "17")]
     pub model: ::prost::alloc::string::String,
+    /// The run's method, with its version and its arguments; empty for given programs whose method has no name.
+    #[prost(string, tag = "165")]
+    pub method: ::prost::alloc::string::String,
     /// The endpoint that serves the model; empty until one is chosen, and for the offline models.
     #[prost(string, tag = "18")]
     pub endpoint: ::prost::alloc::string::String,
@@ -3180,6 +3182,22 @@ pub struct RunStatus {
     /// What `failure_warning` is about. An experiment shows one warning for each topic.
     #[prost(string, tag = "134")]
     pub failure_topic: ::prost::alloc::string::String,
+    /// When the run is expected to end; unset unless it is working, and has finished enough samples.
+    #[prost(oneof = "run_status::TimeLeft", tags = "163, 164")]
+    pub time_left: ::core::option::Option<run_status::TimeLeft>,
+}
+/// Nested message and enum types in `RunStatus`.
+pub mod run_status {
+    /// When the run is expected to end; unset unless it is working, and has finished enough samples.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum TimeLeft {
+        /// The estimated time until then, in milliseconds.
+        #[prost(uint64, tag = "163")]
+        LeftMs(u64),
+        /// How long no sample has finished, if the run's pace does not explain that.
+        #[prost(uint64, tag = "164")]
+        IdleMs(u64),
+    }
 }
 /// Asks for the details of a run.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -145,6 +145,12 @@ pub struct BenchmarkRules {
 }
 
 impl BenchmarkRules {
+    /// Whether the harness comes from the user, so that only its content identifies it.
+    pub fn has_custom_harness(&self) -> bool {
+        // No built-in benchmark has a `/` in its name.
+        self.has_own_harness || self.name.as_ref().is_some_and(|name| name.contains('/'))
+    }
+
     /// Returns the notes on the contest packages, which are empty if there are none.
     pub fn package_notes(&self) -> PackageNotes {
         self.packages.clone().unwrap_or_default()

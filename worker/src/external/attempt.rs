@@ -37,9 +37,6 @@ const DIVERGED: &str = "after a restart, the method did not repeat all of its ea
 /// The note on a sample whose method ended without a reply that it had asked for.
 const ABANDONED: &str = "the method stopped waiting for a call or a test run; if its client has a timeout, rate limits \
                          and load can change the score";
-/// The note on a sample whose method asked for tests and got none.
-const NO_TESTS: &str = "the method asked to test a program, but the problem has no public tests and the method \
-                        supplied none";
 /// The note on a sample whose function gave no answer.
 const RETURNED_NONE: &str =
     "the method returned `None`, which counts as no answer; did you forget a `return`?";
@@ -335,8 +332,8 @@ impl<'a> MethodAttempt<'a> {
         if session.has_step(StepClaim::Abandoned) {
             notes.push(Remark::other(ABANDONED));
         }
-        if session.has_lacked_tests {
-            notes.push(Remark::other(NO_TESTS));
+        for cause in &session.missing_tests {
+            notes.push(Remark::other(cause.note()));
         }
 
         if let Some(refusal) = &counts.first_refusal {

@@ -1,6 +1,6 @@
 //! Serves the requests of a running method. Every answer and test report is stored before the method receives it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use super::rounds::MethodRounds;
 use super::server::{MethodRequest, MethodRoute, RequestRefusal, json_reply};
 use super::stored::{MethodExchange, StoredSteps, StoredTestRun};
 use super::terminal::DebugTerminal;
-use super::testing::{TestRun, TestRunKey};
+use super::testing::{MissingTests, TestRun, TestRunKey};
 use crate::generate::{RoundTests, SessionPort, SessionTask};
 use crate::llm::{CallError, LanguageModel, ModelReply, SessionInterruption};
 
@@ -71,8 +71,8 @@ pub(super) struct MethodSession<'a, M, P: SessionPort> {
 
     test_runs: BTreeMap<TestRunKey, StoredTestRun>,
     repeated_test_count: usize,
-    /// Whether the method asked for a test run without any tests.
-    pub(super) has_lacked_tests: bool,
+    /// Why some of the method's test runs had no tests.
+    pub(super) missing_tests: BTreeSet<MissingTests>,
     /// A description of the test runs, which is kept if the method crashes.
     pub(super) test_log: MethodLog,
     /// The test requests. They run one at a time, because the coordinator tracks one awaited report for each session.
@@ -147,7 +147,7 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
             unstored_answers: 0,
             unaccounted: 0,
             last_finish: None,
-            has_lacked_tests: false,
+            missing_tests: BTreeSet::new(),
             test_log: MethodLog::default(),
             call_steps: FuturesUnordered::new(),
             test_runs: stored.test_runs,
@@ -487,10 +487,9 @@ impl<'a, M: LanguageModel, P: SessionPort<Error: Send> + Clone + 'a> MethodSessi
         while self.test_step.is_empty()
             && let Some((run, client)) = self.test_queue.pop_front()
         {
-            let has_cases = !run.cases.cases.is_empty();
-            self.has_lacked_tests |= !has_cases;
+            self.missing_tests.extend(run.missing_tests);
 
-            if has_cases
+            if run.missing_tests.is_none()
                 && self.needs_request(run.key)
                 && let Some(program) = run.program.clone()
             {

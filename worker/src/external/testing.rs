@@ -69,7 +69,32 @@ pub(super) struct TestRun {
     /// The program as it is run, or `None` if the answer has none.
     pub(super) program: Option<String>,
     pub(super) cases: TestSet,
+    /// Set if there are no `cases`.
+    pub(super) missing_tests: Option<MissingTests>,
     pub(super) key: TestRunKey,
+}
+
+/// Why a request has no tests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum MissingTests {
+    /// The method has asked for the public tests.
+    NoPublicTests,
+    /// The method has sent its own list.
+    EmptyList,
+}
+
+impl MissingTests {
+    /// Returns the note on the sample.
+    pub(super) fn note(self) -> &'static str {
+        match self {
+            Self::NoPublicTests => {
+                "the method asked to test a program, but the problem has no public tests and the method supplied none"
+            }
+            Self::EmptyList => {
+                "the method asked to test a program with an empty list of tests, which every program passes"
+            }
+        }
+    }
 }
 
 impl TestRun {
@@ -84,10 +109,11 @@ impl TestRun {
             tests,
             full_output,
         } = serde_json::from_slice(body).map_err(|error| RequestRefusal::invalid(error.to_string()))?;
-        let cases = match tests {
-            Some(tests) => own_cases(tests, &answer, task)?,
-            None => task.public_cases.clone(),
+        let (cases, cause_if_empty) = match tests {
+            Some(tests) => (own_cases(tests, &answer, task)?, MissingTests::EmptyList),
+            None => (task.public_cases.clone(), MissingTests::NoPublicTests),
         };
+        let missing_tests = cases.cases.is_empty().then_some(cause_if_empty);
         let program = code_of(&answer, task).map(|code| task.assembly().assemble(&code).program);
 
         let source = program.as_deref().unwrap_or_default();
@@ -96,7 +122,12 @@ impl TestRun {
             cases: Digest::compute(&cases.to_bytes()),
             full_output: full_output.unwrap_or(false),
         };
-        Ok(Self { program, cases, key })
+        Ok(Self {
+            program,
+            cases,
+            missing_tests,
+            key,
+        })
     }
 
     /// Formats the reply. `report` is `None` if there was no program or no test. The reply has no timings, so that a

@@ -457,6 +457,7 @@ impl Coordinator {
             effects.write(StoreWrite::Run(run.record.clone()));
         }
 
+        run.paced_since_ms.get_or_insert(at_ms);
         if !run.start_reported {
             run.start_reported = true;
             let started = ProgressEvent::Started {

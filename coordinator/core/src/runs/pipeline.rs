@@ -20,6 +20,7 @@ mod results;
 mod rounds;
 mod run_clock;
 mod stall;
+mod time_left;
 mod work;
 
 use std::collections::BTreeMap;
@@ -121,6 +122,8 @@ pub(crate) struct Run {
     /// Whether the run's start has been reported. It is reported at the first assignment after each coordinator
     /// startup.
     pub(crate) start_reported: bool,
+    /// The run's clock at its first assignment since the coordinator started or the run was reopened.
+    pub(crate) paced_since_ms: Option<u64>,
     /// What the estimate of the run's total tokens, cost and duration rests on.
     estimate_basis: estimate::EstimateBasis,
     /// Calls whose answers arrived too late to be used.
@@ -205,6 +208,7 @@ impl Run {
             generation_end_reported: false,
             verdicts_reported: false,
             start_reported: false,
+            paced_since_ms: None,
             estimate_basis: estimate::EstimateBasis::default(),
             lost: LostCalls::default(),
             broken: LostCalls::default(),
@@ -563,6 +567,7 @@ impl Run {
         self.idle = None;
         self.reports_written = false;
         self.stall = RunStall::default();
+        self.paced_since_ms = None;
         self.clock.start(now.monotonic_ms);
 
         Reopened {

@@ -10,6 +10,7 @@ use roundhouse_proto::{
     ApiFormat, CancelCause, Digest, Failure, Isolation, KeyRefusal, Language, MethodId, REASONING_MAX_TOKENS,
     Role, RunId, Usage, WorkerId,
 };
+use serde::Serialize;
 use strum::IntoStaticStr;
 
 use crate::leases::history::LostCalls;
@@ -389,6 +390,8 @@ pub struct RunView {
     pub cost: Option<Money>,
     /// The run's active time in milliseconds. Time during which the run was suspended or over is excluded.
     pub active_ms: u64,
+    /// None unless the run is working, and has finished enough samples.
+    pub time_left: Option<TimeLeft>,
     /// The time from the start of the first session to the end of the last, in milliseconds. None until every session
     /// has ended.
     pub generation_ms: Option<u64>,
@@ -402,6 +405,16 @@ pub struct RunView {
     pub reports_written: bool,
     /// Says why the run has asked again for samples that its sources have.
     pub asked_again: Option<String>,
+}
+
+/// When a run is expected to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum TimeLeft {
+    /// The run goes on at its pace.
+    About { left_ms: u64 },
+    /// No sample has finished for longer than that pace explains.
+    Stalled { idle_ms: u64 },
 }
 
 /// The model calls that have begun and not ended.

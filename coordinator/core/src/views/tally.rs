@@ -43,6 +43,8 @@ pub struct MeanShare {
     pub low_billionths: u32,
     /// The mean if all of them pass.
     pub high_billionths: u32,
+    /// The mean if they are left out, together with the problems that have no other sample.
+    pub judged_billionths: u32,
 }
 
 impl SampleTally {
@@ -80,7 +82,16 @@ impl SampleTally {
                 .map(|counts| passing(counts) as f64 / counts.total as f64);
             (shares.sum::<f64>() / self.0.len() as f64 * BILLION).round() as u32
         };
+        let judged_shares: Vec<f64> = self
+            .0
+            .values()
+            .filter(|counts| counts.without_verdict < counts.total)
+            .map(|counts| counts.passed as f64 / (counts.total - counts.without_verdict) as f64)
+            .collect();
+        let judged_mean = judged_shares.iter().sum::<f64>() / judged_shares.len().max(1) as f64;
+
         Some(MeanShare {
+            judged_billionths: (judged_mean * BILLION).round() as u32,
             low_billionths: mean(|counts| counts.passed),
             high_billionths: mean(|counts| counts.passed + counts.without_verdict),
         })
@@ -88,6 +99,11 @@ impl SampleTally {
 }
 
 impl MeanShare {
+    /// Returns the mean of the samples that have a verdict as a percentage.
+    pub fn judged_percent(self) -> f64 {
+        f64::from(self.judged_billionths) * 100.0 / BILLION
+    }
+
     /// Returns the lower end as a percentage.
     pub fn low_percent(self) -> f64 {
         f64::from(self.low_billionths) * 100.0 / BILLION

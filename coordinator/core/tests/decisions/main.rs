@@ -48,6 +48,7 @@ mod stalls;
 mod stuck_jobs;
 mod taken_back;
 mod test_sets;
+mod time_left;
 mod time_limits;
 mod times;
 mod turns;

@@ -48,6 +48,7 @@ fn new_run_has_all_sessions_queued() {
         unaccounted_call_count: 0,
         cost_may_be_incomplete: false,
         active_ms: 40,
+        time_left: None,
         generation_ms: None,
         endpoint: None,
         generation_slots: 0,
@@ -91,6 +92,7 @@ fn view_tracks_progress_until_run_ends() {
         ready_evaluation_count: 0,
         leased_job_count: 0,
         active_ms: 70,
+        time_left: None,
         waits: Vec::new(),
         ..view
     };

@@ -7,7 +7,7 @@ use jiff::civil::Date;
 use roundhouse_core::views::summary::{ProblemSummary, RunSummary};
 use roundhouse_core::views::tally::SampleTally;
 use roundhouse_proto::ProblemSpec;
-use roundhouse_proto::run::category::ProblemCategory;
+use roundhouse_proto::run::category::{ProblemCategory, difficulty_order};
 
 use crate::model::run_data::SampleTableRow;
 use crate::model::scores::CategoryScore;
@@ -15,47 +15,18 @@ use crate::model::summary::SampleOutcome;
 use crate::statistics::pass_at::{PassAt, estimate_pass_at_1};
 use crate::statistics::score_range::PassRate;
 
-/// The difficulty names used by APPS, LiveCodeBench and CodeContests, easiest first.
-const NAMED: [&str; 8] = [
-    "introductory",
-    "interview",
-    "competition",
-    "easy",
-    "medium",
-    "hard",
-    "harder",
-    "hardest",
-];
-
 /// A tag or a difficulty, and its problems.
 pub(crate) type CategoryGroup<'r> = (&'r str, Vec<&'r SampleTableRow>);
 
-/// Groups rows by difficulty. Named difficulties come first, then numeric ones, then the rest, each ordered from easy
-/// to hard.
+/// Groups rows by difficulty, the easiest first.
 pub(crate) fn difficulties(rows: &[SampleTableRow]) -> Vec<CategoryGroup<'_>> {
     let mut groups = grouped(rows, |row| std::slice::from_ref(&row.difficulty));
-    groups.sort_by_cached_key(|(name, _)| rank(name));
+    groups.sort_by_key(|(name, _)| difficulty_order(name));
     groups
 }
 
-/// Returns the key by which a difficulty is sorted.
-fn rank(difficulty: &str) -> (usize, u64) {
-    let named = NAMED
-        .iter()
-        .position(|known| known.eq_ignore_ascii_case(difficulty));
-    let number = difficulty
-        .split(['-', '.'])
-        .next()
-        .and_then(|digits| digits.parse().ok());
-    (named.unwrap_or(usize::MAX), number.unwrap_or(u64::MAX))
-}
-
-/// Scores a run of contest packages by split and difficulty.
+/// Scores a run by difficulty, and contest packages by split too.
 pub(super) fn category_scores(run: &RunSummary) -> Vec<CategoryScore> {
-    if run.spec.data_set.benchmark.packages.is_none() {
-        return Vec::new();
-    }
-
     let mut groups = BTreeMap::<CategoryKey, Vec<_>>::new();
     for (spec, problem) in run.spec.problems.iter().zip(&run.problems) {
         for key in CategoryKey::all_for(run.spec.category_of(spec)) {
@@ -71,7 +42,11 @@ pub(super) fn category_scores(run: &RunSummary) -> Vec<CategoryScore> {
             share: pass_rate(run, samples),
         });
     }
-    scores.sort_by_cached_key(|score| (score.split.clone(), score.difficulty.as_deref().map(rank)));
+    scores.sort_by(|a, b| {
+        let [first, second] =
+            [a, b].map(|score| (&score.split, score.difficulty.as_deref().map(difficulty_order)));
+        first.cmp(&second)
+    });
     scores
 }
 

@@ -134,6 +134,7 @@ impl SampleDiagnosis {
         };
         let mut diagnosis = Self {
             belief: Some(belief),
+            round_beliefs: session.round_beliefs()?,
             ..Self::default()
         };
         if belief == Belief::Untested {
@@ -178,6 +179,22 @@ impl EndedSession<'_> {
             }
         }
         Ok(Belief::Untested)
+    }
+
+    /// A round keeps the result that it was reported with, even if a later one has the same program.
+    fn round_beliefs(&self) -> Result<Vec<Belief>, ReportError> {
+        let mut beliefs = Vec::new();
+        for round in &self.rounds {
+            beliefs.push(match round.passed {
+                Some(has_passed) => Belief::from_check(has_passed),
+                None => self.belief_about(round.program)?,
+            });
+        }
+
+        if beliefs.iter().all(|belief| *belief == Belief::Untested) {
+            beliefs.clear();
+        }
+        Ok(beliefs)
     }
 
     fn untested_reason(&self, program: Option<Digest>, stop_reason: StopReason) -> UntestedReason {

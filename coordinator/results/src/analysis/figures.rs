@@ -61,7 +61,7 @@ pub struct RunStatistics {
     pub judgeable: Option<PassRate>,
     /// The benchmark's named scores.
     pub suites: Option<SuiteScores>,
-    /// The scores of contest packages by split and difficulty.
+    /// The scores of contest packages by split and difficulty. For other problems, only the reports have them.
     pub by_category: Vec<CategoryScore>,
     /// Counts of programs that might fail under the benchmark's own harness, if the benchmark opts in.
     pub harness_idioms: Option<HarnessIdioms>,
@@ -147,7 +147,7 @@ impl RunStatistics {
             open: count(|outcome| matches!(outcome, ProblemOutcome::Open)),
             judgeable: judgeable_rate(run),
             suites: None,
-            by_category: super::categories::category_scores(run),
+            by_category: Vec::new(),
             harness_idioms: None,
             rounds,
             audit: run.audit,

@@ -109,6 +109,9 @@ impl RunRecipe {
         {
             flags.extend(["--samples".to_owned(), samples.to_string()]);
         }
+        if let Some(name) = &run.given_method {
+            flags.extend(["--method".to_owned(), name.clone()]);
+        }
         flags.extend(setting_flags(&run, origin, has_other_defaults));
         flags.extend(execution_flags(&run));
         if !is_given {

@@ -16,6 +16,7 @@ use crate::model::summary::SummaryDocument;
 #[expect(missing_docs, reason = "most fields are described by their flags")]
 pub struct RecordedRules {
     pub model: String,
+    pub given_method: Option<String>,
     pub data_set: DataSet,
     /// `None` if the run had no protocol.
     pub departures: Option<Vec<ProtocolDeparture>>,
@@ -83,6 +84,7 @@ impl RecordedRules {
 
         Some(Self {
             model: run.model,
+            given_method: run.given_method,
             data_set: run.data_set?,
             departures,
             language: run.language.parse().unwrap_or(Language::Python3),

@@ -47,12 +47,15 @@ impl RoundStatistics {
         let round_errors = rounds()
             .filter(|round| matches!(round.outcome, RoundOutcome::Error(_)))
             .count();
+        let shows_no_revision = shows_no_revision(run);
+        let has_reported = round_count > 1;
         Some(Self {
             pass_by_round,
             by_round,
             tester,
             round_errors,
-            rounds_unreported: lacks_reported_rounds(run),
+            rounds_unreported: shows_no_revision && !has_reported,
+            rounds_unrevised: shows_no_revision && has_reported,
         })
     }
 
@@ -109,9 +112,9 @@ impl RoundEffect {
     }
 }
 
-/// Whether an external method finished a sample with several calls, but has no second round in any sample. A call that
+/// Whether an external method finished a sample with several calls, but no sample has a revised program. A call that
 /// was only repeated with a higher token limit counts once.
-fn lacks_reported_rounds(run: &RunSummary) -> bool {
+fn shows_no_revision(run: &RunSummary) -> bool {
     let mut finished = run.problems.iter().filter(|problem| problem.generation.is_some());
 
     run.spec.session.external.is_some()
@@ -270,6 +273,7 @@ mod tests {
             },
             round_errors: 1,
             rounds_unreported: false,
+            rounds_unrevised: false,
             by_round: rounds.iter().flat_map(|it| it.by_round.clone()).collect(),
         };
         let counts: Vec<_> = expected
@@ -353,6 +357,7 @@ mod tests {
             tester: TesterAccuracy::default(),
             round_errors: 0,
             rounds_unreported: false,
+            rounds_unrevised: false,
             by_round: Vec::new(),
         };
         assert_eq!(rounds, Some(expected));

@@ -51,6 +51,11 @@ impl SummaryDocument {
             })
         });
 
+        let by_category = match self.rules().packages {
+            Some(_) => self.by_category.clone(),
+            None => Vec::new(),
+        };
+
         let lost = &self.token_usage.lost;
         let broken = &self.token_usage.broken_estimate;
         let figures = RunStatistics {
@@ -74,7 +79,7 @@ impl SummaryDocument {
             open: self.open,
             judgeable: self.judgeable,
             suites: self.suites.clone(),
-            by_category: self.by_category.clone(),
+            by_category,
             harness_idioms: self.harness_idioms.clone(),
             rounds: self.rounds.clone(),
             audit: self.judge.audit,

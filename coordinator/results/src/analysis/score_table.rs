@@ -2,7 +2,7 @@
 //!
 //! A cell always holds exactly one run. Runs are never merged and never dropped silently: runs that would share a cell
 //! get rows of their own, runs on other problems get columns of their own, and a run that has no place is listed with
-//! the reason. This module reads no file.
+//! the reason. Runs on different problems may also get a shared column. This module reads no file.
 
 mod baselines;
 pub(crate) mod cell;
@@ -10,9 +10,11 @@ pub(crate) mod changes;
 pub mod comparisons;
 mod measure;
 pub(crate) mod names;
+pub(crate) mod problem_set;
 mod ranking;
 pub mod scored_run;
 pub(crate) mod settings;
+pub(crate) mod shared_column;
 mod versions;
 mod waiting;
 
@@ -25,15 +27,17 @@ use serde::Serialize;
 
 use self::cell::{CellValue, ScoreCell, SharedSamples};
 use self::comparisons::{ComparedMethod, ComparisonRow};
+use self::ranking::Competitor;
 use self::scored_run::{LeftOutRun, ScoredRun};
 use self::settings::{RunSetting, distinguishing, grouped, listed};
+use self::shared_column::{PlacedRuns, SharedCell, SharedColumn};
 use super::judges::deciding_timeouts;
 use super::run_pair::prices_differ;
 use crate::model::measurement::Measurement;
 use crate::model::run_data::KeyedRun;
 use crate::model::settings::SettingScope;
 use crate::sentences::Texts;
-use crate::statistics::pass_at::so_far;
+use crate::statistics::pass_at::{from_solved, so_far};
 
 pub use self::measure::{CellMeasure, MissingMeasure};
 
@@ -44,6 +48,8 @@ pub struct ScoreTable {
     pub(crate) columns: Vec<ScoreColumn>,
     /// Ordered by row, then by column.
     pub(crate) cells: Vec<ScoreCell>,
+    /// The scores on the problems that the runs of several columns share.
+    pub(crate) shared_columns: Vec<SharedColumn>,
     pub(crate) left_out: Vec<LeftOutRun>,
     /// JSON has every measure of a cell.
     #[serde(skip)]
@@ -140,7 +146,7 @@ impl ScoreTable {
     /// Gives each of `runs` a cell.
     fn arrange(runs: &[&ScoredRun]) -> Self {
         let mut cells: Vec<ScoreCell> = runs.iter().map(|run| run.cell.clone()).collect();
-        let columns = assign_columns(runs, &mut cells);
+        let mut columns = assign_columns(runs, &mut cells);
         complete_cell_settings(&mut cells);
         find_shared_samples(runs, &mut cells);
 
@@ -149,6 +155,12 @@ impl ScoreTable {
             RunSetting::set_version(&mut cell.settings, *version);
         }
         let rows = assign_rows(runs, &versions, &mut cells);
+        let mut placed = PlacedRuns {
+            runs,
+            cells: &mut cells,
+            columns: &mut columns,
+        };
+        let shared_columns = placed.share_problems();
         let compared = ComparedMethod::find_all(runs, &cells, &versions);
         cells.sort_by_key(|cell| (cell.row, cell.column));
 
@@ -156,6 +168,7 @@ impl ScoreTable {
             rows,
             columns,
             cells,
+            shared_columns,
             left_out: Vec::new(),
             measure: CellMeasure::default(),
             compared,
@@ -179,7 +192,11 @@ impl ScoreTable {
     pub fn baselines(&self) -> Vec<Vec<&str>> {
         let is_direct =
             |cell: &ScoreCell| self.rows[cell.row].method.as_deref() == Some(GenerationMethod::Direct.into());
-        let finished = || self.cells.iter().filter(|cell| cell.score.is_some());
+        let finished = || {
+            self.cells
+                .iter()
+                .filter(|cell| cell.score.is_some() && cell.has_own_method)
+        };
 
         let mut groups = Vec::new();
         for baseline in finished() {
@@ -271,7 +288,8 @@ fn assign_columns(runs: &[&ScoredRun], cells: &mut [ScoreCell]) -> Vec<ScoreColu
     let mut columns = Vec::new();
     for (members, labels) in by_column.values().zip(distinguishing(names)) {
         let column_runs: Vec<&ScoredRun> = members.iter().map(|&run| runs[run]).collect();
-        let ranks = ranking::rank(&column_runs);
+        let competitors: Vec<Competitor> = column_runs.iter().map(|run| Competitor::from_run(run)).collect();
+        let ranks = ranking::rank(&competitors);
 
         for (position, &run) in members.iter().enumerate() {
             let cell = &mut cells[run];
@@ -527,7 +545,23 @@ impl ScoreTable {
         for column in &mut self.columns {
             column.is_undecided = false;
         }
+
+        // Only the passes of a problem are stored in a form that a shared column can use.
+        if !matches!(self.measure, CellMeasure::PassAt(_)) {
+            self.shared_columns.clear();
+        }
+        self.shared_columns
+            .iter_mut()
+            .for_each(SharedColumn::remove_ranks);
         Ok(self)
+    }
+
+    /// Returns the value that a cell of a shared column shows.
+    pub(crate) fn shared_value(&self, cell: &SharedCell) -> Option<CellValue> {
+        match self.measure {
+            CellMeasure::PassAt(k) => from_solved(&cell.solved, k).map(CellValue::from),
+            _ => Some(cell.score.into()),
+        }
     }
 
     /// Returns the value that a cell shows.

@@ -250,6 +250,7 @@ pub(crate) fn result(
         test_results,
         session_history: history(&run.spec.session, spec, problem, blobs)?,
         source_id: spec.source_id.clone(),
+        problem_sha256: Some(run.spec.content_of(spec)),
         entry_point: spec.task.entry_point().map(str::to_owned),
         joined: spec.has_joined_tests(),
         name: spec.name.clone(),
@@ -391,7 +392,7 @@ fn summary(
         copies: ledger::copies(run),
         tiers: judging.tiers,
         suites: judging.suites.finish(),
-        by_category: figures.by_category.clone(),
+        by_category: super::categories::category_scores(run),
         harness_idioms,
         busy_s: Some(BusyTimes {
             generation: run.times.generation_busy_ms as f64 / 1_000.0,

@@ -34,7 +34,7 @@ impl TriedMethod {
     /// Returns `None` for plain samples, and for a run without scores.
     pub fn from_run(run: &RunData) -> Option<Self> {
         let summary = run.scored_summary()?;
-        let method = run.subject().method?;
+        let method = run.own_method()?;
         if is_direct(&method) && run.has_samples() {
             return None;
         }
@@ -118,7 +118,7 @@ impl RunData {
     }
 
     fn has_plain_samples(&self) -> bool {
-        self.subject().method.is_some_and(|method| is_direct(&method)) && self.has_samples()
+        self.own_method().is_some_and(|method| is_direct(&method)) && self.has_samples()
     }
 
     /// Whether this run is the baseline of `other`, in whichever order the user names them.

@@ -18,7 +18,7 @@ const SUMMARY_BYTES_MIN: u64 = 2 << 20;
 /// summary.json is identified by its length and its first `HEAD_BYTES` bytes, which contain the score and the times.
 const HEAD_BYTES: u64 = 4 << 10;
 /// The format version of the overview's second line. Increment it when [`RunData`] changes.
-const VERSION: u32 = 11;
+const VERSION: u32 = 12;
 
 /// Builds the overview from the contents of summary.json and ledger.jsonl. Returns `None` for a small run.
 pub fn build(summary: &[u8], ledger: &[u8]) -> Option<Bytes> {

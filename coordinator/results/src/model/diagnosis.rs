@@ -67,13 +67,16 @@ pub(crate) struct RepairCounts {
 }
 
 /// The facts about one sample. They are keys of its result in summary.json.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SampleDiagnosis {
     /// The belief about the final program. `None` if no session has ended, or if the file does not record beliefs.
     #[serde(skip_serializing_if = "is_default")]
     pub belief: Option<Belief>,
-    /// Why that program is untested, if the reason is known.
+    /// The belief about each round's program. Empty if the method has checked none.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) round_beliefs: Vec<Belief>,
+    /// Why the final program is untested, if the reason is known.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) untested_reason: UntestedReason,
     /// Why the first program failed, if it was judged and did.
@@ -176,7 +179,7 @@ pub(crate) enum SampleGroup {
 
 impl SampleDiagnosis {
     /// Returns the groups of a sample that has this `outcome`.
-    pub(crate) fn groups(self, outcome: SampleOutcome) -> Vec<SampleGroup> {
+    pub(crate) fn groups(&self, outcome: SampleOutcome) -> Vec<SampleGroup> {
         let correctness = match outcome {
             SampleOutcome::Passed => Correctness::Right,
             SampleOutcome::Failed => Correctness::Wrong,

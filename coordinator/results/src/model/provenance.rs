@@ -40,6 +40,9 @@ pub(crate) struct Provenance {
     pub(crate) fingerprints: Option<RunFingerprints>,
     pub(crate) data_set: Option<DataSet>,
     pub(crate) method: String,
+    /// The user's name for the method that wrote the given programs.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) given_method: Option<String>,
     /// The hash and the limits of an external method.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) external_method: Option<ExternalMethod>,
@@ -201,6 +204,7 @@ impl Provenance {
             further_sources: spec.further_sources.clone(),
             data_set: Some(data_set),
             method: session.method_name().to_owned(),
+            given_method: spec.given_method.clone(),
             external_method: session.external.clone(),
             method_version: spec.method_version.as_ref().map(|version| version.number),
             prompts: spec.prompts.clone(),
@@ -261,10 +265,7 @@ impl Provenance {
     /// revision.
     pub(crate) fn harness_rules(&self) -> Option<String> {
         let rules = &self.data_set.as_ref()?.benchmark;
-        // No built-in benchmark has a `/` in its name.
-        let is_custom = rules.name.as_ref().is_some_and(|name| name.contains('/'));
-
-        if rules.has_own_harness || is_custom {
+        if rules.has_custom_harness() {
             self.fingerprints.as_ref()?.part("harness").cloned()
         } else {
             Some(rules.harness_revision.to_string())
@@ -278,12 +279,10 @@ impl Provenance {
 
     /// Returns where the programs came from.
     pub(crate) fn origin(&self) -> ProgramOrigin {
-        if !self.offline {
-            ProgramOrigin::Model
-        } else if self.model == REFERENCE_MODEL || self.model.starts_with(RECORDED_PREFIX) {
-            ProgramOrigin::Offline
+        if self.offline {
+            ProgramOrigin::of_offline_model(&self.model)
         } else {
-            ProgramOrigin::Given
+            ProgramOrigin::Model
         }
     }
 
@@ -358,6 +357,17 @@ pub(crate) struct RequestGroup {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) lowered_to_fit: Option<u64>,
     pub(crate) calls: u64,
+}
+
+impl ProgramOrigin {
+    /// Returns the origin for a run that calls no model, and has this name in place of one.
+    pub(super) fn of_offline_model(model: &str) -> Self {
+        if model == REFERENCE_MODEL || model.starts_with(RECORDED_PREFIX) {
+            Self::Offline
+        } else {
+            Self::Given
+        }
+    }
 }
 
 #[cfg(test)]

@@ -60,6 +60,8 @@ pub struct SampleTableRow {
     pub id: String,
     /// The problem's id in the data set.
     pub source_id: String,
+    /// A hash of the problem's statement and tests, if the summary has it.
+    pub problem_sha256: Option<Digest>,
     /// The sample's outcome.
     pub result: SampleOutcome,
     /// The verdict of the first failed test, such as `WA`. It is `AC` if all tests passed, and empty if there is no
@@ -297,6 +299,12 @@ impl RunData {
         RunSubject::from_summary(self.summary.as_deref())
     }
 
+    /// Returns the method that the run has carried out, or `None` if it was given its programs.
+    pub(crate) fn own_method(&self) -> Option<String> {
+        let is_named_by_user = self.provenance().is_some_and(|run| run.given_method.is_some());
+        self.subject().method.filter(|_| !is_named_by_user)
+    }
+
     /// Counts the judged and the passed samples of each problem. `id` returns the name of a sample's problem.
     pub(crate) fn solved(&self, id: fn(&SampleTableRow) -> &str) -> BTreeMap<String, SolveCounts> {
         let mut solved = BTreeMap::<String, SolveCounts>::new();
@@ -380,6 +388,7 @@ impl From<ProblemResult> for SampleTableRow {
             date: result.date,
             workers: result.workers,
             source_id: result.source_id,
+            problem_sha256: result.problem_sha256,
             verdict,
             passed_tests: result.passed_tests,
             skipped_tests: result.skipped_tests,

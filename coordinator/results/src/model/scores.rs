@@ -83,6 +83,9 @@ pub struct RoundStatistics {
     /// Whether an external method made several calls for a sample, but no sample has a second round.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rounds_unreported: bool,
+    /// Whether such a method has reported rounds, but never revised the program of one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rounds_unrevised: bool,
 }
 
 /// What one round scored, changed and cost, in all samples together. A session that has ended keeps its last program.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use roundhouse_core::run::{DataSet, RunSpec};
+use roundhouse_core::run::{DataSet, ModelAt, RunSpec};
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 use roundhouse_text::secrets::mask_label;
 use serde::Serialize;
@@ -18,7 +18,7 @@ use crate::model::provenance::{ProgramOrigin, Provenance};
 pub struct RunSubject {
     /// The model's name.
     pub model: String,
-    /// The method's name, or `None` if the run only judged existing programs.
+    /// The method's name, or `None` if the run only judged existing programs and was given none.
     pub method: Option<String>,
     /// That name with its version and its arguments, such as `mine.py (2), rounds=3`, if it has either.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -31,6 +31,10 @@ impl RunSubject {
     /// Reads the names from a run's statistics, if it has any yet.
     pub(crate) fn from_summary(summary: Option<&SummaryDocument>) -> Self {
         let method = match summary.and_then(|summary| summary.provenance.as_ref()) {
+            Some(Provenance {
+                given_method: Some(name),
+                ..
+            }) => Some(name.clone()),
             Some(provenance) if provenance.origin() == ProgramOrigin::Given => None,
             Some(provenance) => Some(provenance.method.clone()),
             None => Some(String::new()),
@@ -52,7 +56,12 @@ impl RunSubject {
 
     /// Returns the model and the benchmark as a heading, or `None` if both are unknown.
     pub fn heading(&self) -> Option<String> {
-        let mut known = vec![self.model.as_str(), self.benchmark.as_str()];
+        self.heading_with("")
+    }
+
+    /// Like [`Self::heading`], with `method` after the model.
+    pub(crate) fn heading_with(&self, method: &str) -> Option<String> {
+        let mut known = vec![self.model.as_str(), method, self.benchmark.as_str()];
         known.retain(|name| !name.is_empty());
         (!known.is_empty()).then(|| known.join(" · "))
     }
@@ -105,10 +114,18 @@ impl RunLabel {
     pub fn from_spec(spec: &RunSpec) -> Self {
         let given_name = spec.data_set.benchmark.name.clone();
         let external = spec.session.external.as_ref();
+        let is_given = spec.model_at == ModelAt::Offline
+            && ProgramOrigin::of_offline_model(&spec.session.model) == ProgramOrigin::Given;
+        let method = match &spec.given_method {
+            Some(name) => name,
+            None if is_given => "",
+            None => spec.session.method_name(),
+        };
+
         Self {
             model: spec.session.model.clone(),
             benchmark: given_name.unwrap_or_else(|| benchmark_name(&spec.data_set)),
-            method: spec.session.method_name().to_owned(),
+            method: method.to_owned(),
             arguments: external
                 .map(|method| method.arguments.clone())
                 .unwrap_or_default(),
@@ -121,7 +138,7 @@ impl RunLabel {
         self.model == spec.session.model && self.method == spec.session.method_name()
     }
 
-    /// Names the method, with its version and its arguments.
+    /// Names the method, with its version and its arguments. The name is empty for given programs that have none.
     pub fn method(&self) -> String {
         full_name(&self.method, self.version, &self.arguments)
     }
@@ -129,8 +146,9 @@ impl RunLabel {
 
 impl fmt::Display for RunLabel {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = [&self.model, &self.benchmark, &self.method()];
-        formatter.write_str(&names.map(|name| one_line(name, NAME_CHARS_MAX)).join(" · "))
+        let names = [&self.model, &self.benchmark, &self.method()].map(|name| one_line(name, NAME_CHARS_MAX));
+        let known: Vec<String> = names.into_iter().filter(|name| !name.is_empty()).collect();
+        formatter.write_str(&known.join(" · "))
     }
 }
 

@@ -283,7 +283,7 @@ pub struct SummaryDocument {
     /// Present only for data sets that extend another data set's tests.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) suites: Option<SuiteScores>,
-    /// Present only for contest packages that have splits or difficulties.
+    /// Present only if problems have difficulties, or contest packages have splits.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) by_category: Vec<CategoryScore>,
     /// Counts of the programs that might fail under the benchmark's own harness. Present only if the benchmark opts in.

@@ -6,6 +6,7 @@
 
 mod categories;
 pub mod comparison;
+mod conclusion;
 mod conversation;
 mod diagnosis;
 mod diff;
@@ -17,6 +18,7 @@ pub mod problem;
 pub mod problem_rows;
 pub mod problems;
 pub mod progress;
+mod prose;
 pub mod report;
 pub mod run;
 pub mod runs;
@@ -129,6 +131,17 @@ impl PageContext {
 
     /// Renders a complete page. `trail` holds the name and URL of each breadcrumb.
     fn page(&self, title: &str, trail: &[(String, String)], body: String) -> Result<String, PageError> {
+        self.titled_page(title, title, trail, body)
+    }
+
+    /// Like [`Self::page`], for a page whose last breadcrumb is `place` instead of its title.
+    fn titled_page(
+        &self,
+        title: &str,
+        place: &str,
+        trail: &[(String, String)],
+        body: String,
+    ) -> Result<String, PageError> {
         let languages = LANGUAGES.map(|(lang, name)| {
             let mut params = self.params.clone();
             params.push(("lang".to_owned(), lang.to_string()));
@@ -137,7 +150,7 @@ impl PageContext {
         });
 
         let page = context! {
-            title, languages,
+            title, place, languages,
             trouble => self.trouble.as_deref(),
             trail => to_value(&trail),
             lang => code(self.lang),
@@ -256,6 +269,9 @@ fn add_filters(environment: &mut Environment<'static>) {
     });
 
     environment.add_filter("name", name);
+    environment.add_filter("prose", |text: Value| {
+        Value::from_safe_string(prose::html(text.as_str().unwrap_or_default()))
+    });
 
     // Renders a value with another template. The engine is built without `include`.
     environment.add_filter("part", |value: Value, name: &str| {
@@ -268,7 +284,7 @@ fn add_filters(environment: &mut Environment<'static>) {
 /// a separator.
 #[expect(clippy::needless_pass_by_value, reason = "the template engine passes values")]
 fn name(text: Value) -> Value {
-    let text = text.as_str().unwrap_or_default();
+    let text = prose::punctuated(text.as_str().unwrap_or_default());
 
     let mut words = Vec::new();
     for word in text.split(' ') {

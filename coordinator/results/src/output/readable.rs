@@ -237,7 +237,10 @@ impl ReportText {
             self.line(&format!("  - {line}"));
         }
 
-        for line in texts.packages.categories(&summary.by_category) {
+        for line in texts
+            .packages
+            .categories(&summary.by_category, summary.rules().packages.is_some())
+        {
             self.line(&line);
         }
         for line in texts.suites(summary.suites.as_ref()) {
@@ -313,6 +316,9 @@ impl ReportText {
 
         if rounds.is_some_and(|rounds| rounds.rounds_unreported) {
             self.line(&format!("  - {}", texts.diagnosis.rounds_unreported));
+        }
+        if rounds.is_some_and(|rounds| rounds.rounds_unrevised) {
+            self.line(&format!("  - {}", texts.diagnosis.rounds_unrevised));
         }
     }
 

@@ -20,6 +20,18 @@ use crate::statistics::retry::{CostPosition, EqualCostTest};
 
 pub use self::outcome::{FRESH_PREFIX, Remedy};
 
+/// The sentences of a conclusion.
+#[derive(Default)]
+pub(super) struct ConclusionParts {
+    /// The outcome with any further reasons for it, or why there is none.
+    pub(super) outcome: Vec<String>,
+    pub(super) caveats: Vec<String>,
+    /// The scores, the costs and the test. Empty if there is no comparison.
+    pub(super) figures: Vec<String>,
+    pub(super) shared_samples: Option<String>,
+    pub(super) next_step: Option<String>,
+}
+
 impl RunPair {
     /// Returns the outcome and the details of the comparison with retrying, or why a run of several samples has none.
     /// `all` has the comparisons with the same baseline.
@@ -34,31 +46,54 @@ impl RunPair {
         all: &[Self],
         command: &dyn Fn(&Remedy) -> Option<String>,
     ) -> Vec<String> {
+        let parts = self.conclusion_parts(lang, all, command);
+        let mut lines = parts.outcome;
+        lines.extend(parts.caveats);
+        lines.extend(parts.figures);
+        lines.extend(parts.shared_samples);
+        lines.extend(parts.next_step);
+        lines
+    }
+
+    /// Words the conclusion in parts, for a page that gives them different weights.
+    pub(super) fn conclusion_parts(
+        &self,
+        lang: ReportLanguage,
+        all: &[Self],
+        command: &dyn Fn(&Remedy) -> Option<String>,
+    ) -> ConclusionParts {
         let texts = Texts::for_language(lang);
         let words = &texts.retry;
-        let retried = self.measured[0]
-            .method
-            .as_deref()
-            .filter(|method| !method.is_empty() && *method != <&str>::from(GenerationMethod::Direct));
 
-        match &self.against_sampling {
+        let obstacle = match &self.against_sampling {
             _ if self.has_samples[0] && self.has_no_verdict => {
-                vec![fill(words.no_verdict, &[&self.method_name(all)])]
+                fill(words.no_verdict, &[&self.method_name(all)])
             }
             Some(comparison) => {
                 let name = self.method_name(all);
-                let mut lines = words.outcome_lines(&name, comparison, lang);
-                lines.extend(caveat_lines(comparison, lang));
-                lines.extend(words.figure_lines(&name, retried, comparison));
-                lines.extend(texts.copies.pair_line(self.shared_samples));
-                lines.extend(words.next_step(comparison, command, lang));
-                lines
+                return ConclusionParts {
+                    outcome: words.outcome_lines(&name, comparison, lang),
+                    caveats: caveat_lines(comparison, lang),
+                    figures: words.figure_lines(&name, self.retried_method(), comparison),
+                    shared_samples: texts.copies.pair_line(self.shared_samples),
+                    next_step: words.next_step(comparison, command, lang),
+                };
             }
-            None if self.lacks_public_verdicts => vec![words.unrecorded.to_owned()],
-            None if self.has_samples[0] && self.is_baseline_open => vec![words.no_baseline.to_owned()],
-            None if self.has_samples[0] => vec![words.no_curve.to_owned()],
-            None => Vec::new(),
+            None if self.lacks_public_verdicts => words.unrecorded.to_owned(),
+            None if self.has_samples[0] && self.is_baseline_open => words.no_baseline.to_owned(),
+            None if self.has_samples[0] => words.no_curve.to_owned(),
+            None => return ConclusionParts::default(),
+        };
+        ConclusionParts {
+            outcome: vec![obstacle],
+            ..ConclusionParts::default()
         }
+    }
+
+    /// Returns the baseline's method, unless that is plain sampling.
+    pub(super) fn retried_method(&self) -> Option<&str> {
+        let method = self.measured[0].method.as_deref()?;
+        (!method.is_empty() && method != <&str>::from(GenerationMethod::Direct)).then_some(method)
     }
 
     /// Leaves out the caveats that a table of the same runs says once for all, unless they qualify the outcome.

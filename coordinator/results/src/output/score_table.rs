@@ -6,6 +6,9 @@
 pub(crate) mod comparisons;
 pub mod formats;
 mod latex;
+mod layout;
+mod notes;
+pub(crate) mod rankings;
 mod screen;
 pub(crate) mod series;
 #[cfg(test)]

@@ -35,6 +35,7 @@ words! {
         none_rejected "方法没有否定过正确的程序" "The method rejected no right program",
         otherwise_broken "有 {} 个样本, 方法并未否定正确的程序, 却最终给出了错误的程序" "In {} sample{s}, it had a right program and did not reject it, but ended with a wrong one",
         rounds_unreported "该方法多次调用了模型, 但只有一轮, 因此第 0 轮显示的是其最终程序的得分" "the method made several calls but has only one round, so round 0 shows the score of its final programs",
+        rounds_unrevised "该方法报告了各轮, 但从未修改过已报告的程序" "the method has reported its rounds, but never revised a program that it had reported",
         report_rounds "如果它会修改程序, 请用 `problem.report_round(draft)` 或 `POST /rounds` 结束每一轮" "if it revises its programs, end each round with `problem.report_round(draft)` or `POST /rounds`",
         roles "各角色的用量:" "Use by role:",
         calls "{}: {} 次调用" "{}: {} call{s}",

@@ -1,8 +1,11 @@
 //! The notes, the hints and the progress that an ordinary run prints on standard error.
 
 use roundhouse_core::run::ReportLanguage;
+use roundhouse_core::views::status::TimeLeft;
 use roundhouse_proto::{LOSS_REPEATS_MAX, Notice, Remark};
 use roundhouse_text::number::thousands;
+
+use super::fill;
 
 words! {
     /// The notes and hints of a run, without their labels, for one language. `{}` is a placeholder for a value.
@@ -102,5 +105,21 @@ words! {
         seconds_left "还需不到一分钟" "less than a minute left",
         minutes_left "还需约 {} 分钟" "about {} min left",
         hours_left "还需约 {} 小时" "about {} h left",
+    }
+}
+
+impl ProgressTexts {
+    /// Says when a run will end, as in `about 20 min left`, or for how long it has stalled.
+    pub fn time_left(&self, time_left: TimeLeft) -> String {
+        let minutes = match time_left {
+            TimeLeft::About { left_ms } => left_ms as f64 / 60_000.0,
+            TimeLeft::Stalled { idle_ms } => return fill(self.stalled, &[&(idle_ms / 1_000)]),
+        };
+
+        match minutes {
+            ..1.0 => self.seconds_left.to_owned(),
+            ..120.0 => fill(self.minutes_left, &[&format!("{minutes:.0}")]),
+            _ => fill(self.hours_left, &[&format!("{:.1}", minutes / 60.0)]),
+        }
     }
 }

@@ -25,6 +25,7 @@ words! {
         more_findings "另有 {} 题的评测结果可能有误，详见 summary.json 中的 `findings`" "The verdicts on {} more problem{s} may be wrong; see `findings` in summary.json",
         rules "题目包按这些格式的规则评测: {}。" "The packages are judged by the rules of: {}.",
         category "  - 通过率 {}: {}" "  - Solved in {}: {}",
+        difficulty "  - 难度 {} 的通过率: {}" "  - Solved at difficulty {}: {}",
         all_tests "程序必须通过全部测试，没有部分分。" "A program has to pass all tests, and gets no points.",
         lightcp_passes "LightCPVerifier 只判通过或不通过，没有部分分。" "LightCPVerifier only passes or fails a program, and gives no points.",
         lightcp_mean "与 Frontier-CS 一样，一题的得分是其各测试得分的平均值。" "As in Frontier-CS, a problem's points are the mean of its tests' scores.",
@@ -73,7 +74,7 @@ impl PackageTexts {
     }
 
     /// Returns one line for each split and difficulty.
-    pub fn categories(&self, scores: &[CategoryScore]) -> Vec<String> {
+    pub fn categories(&self, scores: &[CategoryScore], is_of_packages: bool) -> Vec<String> {
         let line = |score: &CategoryScore| {
             let labels: Vec<&str> = score
                 .split
@@ -82,7 +83,12 @@ impl PackageTexts {
                 .map(String::as_str)
                 .collect();
             let name = super::report_line(&labels.join(", "), MESSAGE_CHARS_MAX);
-            fill(self.category, &[&name, &score.share.text(2)])
+            let template = if is_of_packages || score.split.is_some() {
+                self.category
+            } else {
+                self.difficulty
+            };
+            fill(template, &[&name, &score.share.text(2)])
         };
         scores.iter().map(line).collect()
     }

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::paired::{ROUNDING, mean};
+use super::paired::{ROUNDING, SolveCounts, mean};
 use super::score_range::PercentRange;
 
 /// The z-score of a two-sided 95% interval.
@@ -141,6 +141,38 @@ pub(crate) fn estimate_pass_at_1<'p>(samples: impl Iterator<Item = (&'p str, boo
         .collect();
 
     Some(estimate(&problems, 1))
+}
+
+/// Pass@1 of a run in progress, in percent.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct ScoreSoFar {
+    /// The estimate.
+    pub rate: f64,
+    /// Its 95% confidence interval. A status lacks the counts for that of a mean over problems.
+    pub interval: Option<(f64, f64)>,
+}
+
+impl ScoreSoFar {
+    /// `uneven_score` is the mean over problems, if they have different numbers of samples. Returns `None` if there are no
+    /// verdicts yet.
+    pub fn new(passed: u64, judged: u64, uneven_score: Option<f64>) -> Option<Self> {
+        let PassAt { rate, low, high, .. } = so_far(passed, judged)?;
+        Some(Self {
+            rate: uneven_score.unwrap_or(rate),
+            interval: uneven_score.is_none().then_some((low, high)),
+        })
+    }
+}
+
+/// Estimates pass@k from the counts of each problem. Returns `None` unless there are problems, and each has k verdicts.
+pub(crate) fn from_solved(solved: &[SolveCounts], k: u32) -> Option<PassAt> {
+    let problems: Vec<SampleCounts> = solved
+        .iter()
+        .map(|&SolveCounts { passed, judged }| SampleCounts { judged, passed })
+        .collect();
+
+    let k_max = problems.iter().map(|counts| counts.judged).min()?;
+    (1..=k_max).contains(&k).then(|| estimate(&problems, k))
 }
 
 /// Computes Pass@1 for a run in progress, assuming one sample per problem. Returns `None` if there are no verdicts yet.

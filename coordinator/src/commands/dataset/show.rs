@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::run::benchmark::{DateWindow, UnusedTests};
+use roundhouse_proto::run::category::count_difficulties;
 use roundhouse_proto::{Language, Tier};
 use serde::Serialize;
 
@@ -100,6 +101,9 @@ struct DataSetOverview {
     problems_without_tests: usize,
     problems_with_time_limit: usize,
     problems_joined: usize,
+    /// The easiest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    difficulties: Vec<DifficultyCount>,
     tests: TestCounts,
     test_bytes: u64,
     /// The language of the solutions counted below.
@@ -111,6 +115,12 @@ struct DataSetOverview {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unused_tests: Vec<UnusedTests>,
     list: Vec<ProblemRow>,
+}
+
+#[derive(Debug, PartialEq, Serialize)]
+struct DifficultyCount {
+    difficulty: String,
+    problems: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
@@ -184,6 +194,14 @@ impl DataSetOverview {
         let unaskable = problems.iter().filter_map(|head| head.statement_warning());
         warnings.extend(unaskable.map(|warning| warning.to_string()));
 
+        let difficulties = count_difficulties(problems.iter().map(|head| head.difficulty()))
+            .into_iter()
+            .map(|(difficulty, problems)| DifficultyCount {
+                difficulty: difficulty.to_owned(),
+                problems,
+            })
+            .collect();
+
         let sum = |count: fn(&TestCounts) -> usize| list.iter().map(|line| count(&line.tests)).sum();
         let info = &loaded.info;
         Ok(Self {
@@ -201,6 +219,7 @@ impl DataSetOverview {
             problems_without_tests: list.iter().filter(|line| line.tests.total() == 0).count(),
             problems_with_time_limit: list.iter().filter(|line| line.time_limit_ms.is_some()).count(),
             problems_joined: list.iter().filter(|line| line.joined.is_some()).count(),
+            difficulties,
             tests: TestCounts {
                 public: sum(|tests| tests.public),
                 private: sum(|tests| tests.private),
@@ -250,6 +269,14 @@ impl DataSetOverview {
         head("bytes", thousands(self.bytes));
         head("rows", self.rows.to_string());
         head("problems", self.problems.to_string());
+        if !self.difficulties.is_empty() {
+            let counts: Vec<String> = self
+                .difficulties
+                .iter()
+                .map(|count| format!("{} ({})", plain(&count.difficulty, usize::MAX), count.problems))
+                .collect();
+            head("difficulties", counts.join(", "));
+        }
 
         let TestCounts {
             public,

@@ -105,10 +105,17 @@ impl DashboardData {
         }
     }
 
-    /// Returns the index of the selected run. Defaults to the newest unfinished run, or to 0 if there is none.
+    /// Returns the index of the selected run. Defaults to the newest run that is working, or else to the newest unfinished
+    /// one, or else to 0.
     pub(super) fn selected(&self) -> usize {
         let chosen = self.runs.iter().position(|run| Some(run.run) == self.chosen);
         chosen
+            .or_else(|| {
+                self.runs
+                    .iter()
+                    .position(|run| run.goes_on() && run.jobs_leased_n > 0)
+            })
+            .or_else(|| self.runs.iter().position(|run| run.goes_on() && !run.is_held()))
             .or_else(|| self.runs.iter().position(|run| !run.state.is_over()))
             .unwrap_or(0)
     }

@@ -10,7 +10,7 @@ use roundhouse_results::output::pages::table::ColumnType::{Number, Text};
 use roundhouse_results::output::pages::table::DisplayTable;
 use roundhouse_results::sentences::pages::PageTexts;
 use roundhouse_results::sentences::{Texts, fill};
-use roundhouse_results::statistics::pass_at::{PassAt, so_far};
+use roundhouse_results::statistics::pass_at::ScoreSoFar;
 use roundhouse_text::number::thousands;
 use roundhouse_text::run_id::short;
 
@@ -38,7 +38,7 @@ struct ScreenSection {
 
 /// Formats the whole dashboard without truncation, for output to a file or a pipe.
 pub(super) fn plain(board: &DashboardData, lang: ReportLanguage) -> String {
-    let sections = sections(board, &Texts::for_language(lang).pages, usize::MAX);
+    let sections = sections(board, Texts::for_language(lang), usize::MAX);
     let text = |section: &ScreenSection| {
         let lines = section.lines(usize::MAX);
         lines.iter().map(|line| format!("{line}\n")).collect()
@@ -49,8 +49,8 @@ pub(super) fn plain(board: &DashboardData, lang: ReportLanguage) -> String {
 /// Formats the dashboard to fit the screen, with the key bindings on the last line. The longest sections are truncated
 /// first.
 pub(super) fn fitted(board: &DashboardData, lang: ReportLanguage, size: Size) -> Vec<Line<'static>> {
-    let words = &Texts::for_language(lang).pages;
-    let sections = sections(board, words, usize::from(size.width).saturating_sub(GAP.len()));
+    let texts = Texts::for_language(lang);
+    let sections = sections(board, texts, usize::from(size.width).saturating_sub(GAP.len()));
 
     let max_height = usize::from(size.height).saturating_sub(1);
     let height = |rows_max| -> usize { sections.iter().map(|section| section.height(rows_max)).sum() };
@@ -69,11 +69,12 @@ pub(super) fn fitted(board: &DashboardData, lang: ReportLanguage, size: Size) ->
     }
 
     lines.resize(max_height, Line::default());
-    lines.push(Line::from(words.keys).reversed());
+    lines.push(Line::from(texts.pages.keys).reversed());
     lines
 }
 
-fn sections(board: &DashboardData, words: &PageTexts, width: usize) -> Vec<ScreenSection> {
+fn sections(board: &DashboardData, texts: &Texts, width: usize) -> Vec<ScreenSection> {
+    let words = &texts.pages;
     let mut sections = Vec::new();
     if let Some(trouble) = &board.trouble {
         let title = fill(words.no_answer, &[&""]);
@@ -85,7 +86,7 @@ fn sections(board: &DashboardData, words: &PageTexts, width: usize) -> Vec<Scree
     }
 
     match board.runs.get(board.selected()) {
-        Some(run) => sections.extend(run_sections(board, run, words, width)),
+        Some(run) => sections.extend(run_sections(board, run, texts, width)),
         None => sections.push(ScreenSection::from_texts(
             words.runs,
             &[words.no_runs.to_owned()],
@@ -103,13 +104,14 @@ fn sections(board: &DashboardData, words: &PageTexts, width: usize) -> Vec<Scree
 }
 
 /// Formats the list of runs, and the details of the selected `run`.
-fn run_sections(board: &DashboardData, run: &SeenRun, words: &PageTexts, width: usize) -> Vec<ScreenSection> {
+fn run_sections(board: &DashboardData, run: &SeenRun, texts: &Texts, width: usize) -> Vec<ScreenSection> {
+    let words = &texts.pages;
     let list = ScreenSection {
         selected: Some(board.selected()),
         ..ScreenSection::from_table(&runs(words, &board.runs), width)
     };
     let title = format!("{} {}", words.run, run.dir_name());
-    let figures = ScreenSection::from_texts(&title, &figures(words, run), width);
+    let figures = ScreenSection::from_texts(&title, &figures(texts, run), width);
     let mut sections = vec![list, figures];
 
     let mut waits = match &board.details {
@@ -141,9 +143,10 @@ fn runs(words: &PageTexts, runs: &[SeenRun]) -> DisplayTable {
         (words.state, Text),
         (words.finished, Number),
         ("Pass@1", Number),
+        (words.model, Text),
+        (words.method, Text),
         (words.time, Number),
         (words.cost, Number),
-        (words.model, Text),
         (words.data_set, Text),
     ];
     let chars = short_chars(runs);
@@ -153,43 +156,32 @@ fn runs(words: &PageTexts, runs: &[SeenRun]) -> DisplayTable {
             words.state_name(run.as_str()).to_owned(),
             format!("{}/{}", run.settled_count(), run.problems_n),
             shown_score(run).map_or("-".to_owned(), |score| format!("{:.1}%", score.rate)),
+            run.model.clone(),
+            run.method.clone(),
             time(run.active_ms),
             run.cost_usd.map(|cost| usd(cost.dollars())).unwrap_or_default(),
-            run.model.clone(),
             run.data_set.clone(),
         ]
     };
     DisplayTable::new(words.runs, columns, runs.iter().map(row))
 }
 
-/// Pass@1 so far, in percent.
-struct ShownScore {
-    rate: f64,
-    /// A status lacks the counts for the interval of a mean over problems.
-    interval: Option<(f64, f64)>,
-}
-
-fn shown_score(run: &SeenRun) -> Option<ShownScore> {
+fn shown_score(run: &SeenRun) -> Option<ScoreSoFar> {
     if run.later_stage().is_some() || run.has_stopped_without_score() {
         return None;
     }
-    if let Some(rate) = run.final_uneven_score() {
-        return Some(ShownScore { rate, interval: None });
-    }
-
-    let PassAt { rate, low, high, .. } = so_far(run.passed_n, run.scored_count())?;
-    let interval = Some((low, high));
-    Some(ShownScore { rate, interval })
+    ScoreSoFar::new(run.passed_n, run.scored_count(), run.uneven_score())
 }
 
-fn figures(words: &PageTexts, run: &SeenRun) -> Vec<String> {
+fn figures(texts: &Texts, run: &SeenRun) -> Vec<String> {
+    let words = &texts.pages;
     let filled = run.settled_count().saturating_mul(BAR) / run.problems_n.max(1);
     let bar: String = (0..BAR)
         .map(|cell| if cell < filled { '#' } else { '.' })
         .collect();
     let done = fill(words.done, &[&run.settled_count(), &run.problems_n]);
     let mut progress = format!("[{bar}] {done}");
-    if let Some(ShownScore { rate, interval }) = shown_score(run) {
+    if let Some(ScoreSoFar { rate, interval }) = shown_score(run) {
         progress += &format!("{GAP}Pass@1: {rate:.1}%");
         if let Some((low, high)) = interval {
             progress += &format!(" ({low:.1}-{high:.1})");
@@ -204,7 +196,9 @@ fn figures(words: &PageTexts, run: &SeenRun) -> Vec<String> {
     ];
     let counts = counts.map(|(name, count)| format!("{name}: {}", thousands(count)));
 
-    let mut lines = vec![progress, counts.join(GAP)];
+    let mut lines = vec![progress];
+    lines.extend(run.time_left.map(|time| texts.progress.time_left(time)));
+    lines.push(counts.join(GAP));
     if run.calls_in_progress_n > 0 {
         let tokens = thousands(run.tokens_in_progress);
         lines.push(fill(

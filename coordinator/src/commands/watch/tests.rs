@@ -64,6 +64,21 @@ fn small_screen_shows_all_sections_and_selection() {
     }
 }
 
+#[test]
+fn working_run_is_opened_before_a_newer_one_that_waits() {
+    let run = |id: u128, jobs_leased_n| {
+        let status = v1::RunStatus {
+            jobs_leased_n,
+            ..status(id << 96)
+        };
+        status.try_into().unwrap()
+    };
+    let mut board = DashboardData::default();
+    board.runs = vec![run(3, 0), run(2, 4), run(1, 4)];
+
+    assert_eq!(board.selected(), 1);
+}
+
 #[tokio::test]
 async fn runs_stay_visible_during_outage() {
     let fake = Fake::start().await;

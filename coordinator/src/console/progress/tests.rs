@@ -1,4 +1,4 @@
-//! Tests the progress lines, the bars and the estimate of the remaining time.
+//! Tests the progress lines and the bars.
 
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
@@ -35,8 +35,14 @@ fn counts(generated: u64, [passed, failed, errors]: [u64; 3]) -> ProgressCounts 
         failed,
         errors,
         tokens: 1_234 * generated,
-        cost: None,
-        in_progress: CallsInProgress::default(),
+        ..ProgressCounts::default()
+    }
+}
+
+fn with_time_left(counts: ProgressCounts, left_ms: u64) -> ProgressCounts {
+    ProgressCounts {
+        time_left: Some(TimeLeft::About { left_ms }),
+        ..counts
     }
 }
 
@@ -45,18 +51,17 @@ fn plain_progress_prints_every_ten_seconds() {
     let start = Instant::now();
     let after = |seconds| start + Duration::from_secs(seconds);
     let kept = SharedBuffer::default();
-    let pace = ProgressRate::new(100, counts(10, [4, 5, 1]), start);
-    let progress = ProgressDisplay::lines_to(Box::new(kept.clone()), pace, WORDS);
-    progress.update(counts(12, [4, 5, 1]), 4, after(9));
+    let progress = ProgressDisplay::lines_to(Box::new(kept.clone()), 100, start, WORDS);
+    progress.update(counts(12, [4, 5, 1]), after(9));
     assert_eq!(kept.text(), "");
-    progress.update(counts(14, [6, 5, 1]), 4, after(10));
-    progress.update(counts(15, [7, 5, 1]), 4, after(19));
-    progress.update(counts(20, [10, 6, 0]), 4, after(60));
+    progress.update(counts(14, [6, 5, 1]), after(10));
+    progress.update(counts(15, [7, 5, 1]), after(19));
+    progress.update(with_time_left(counts(20, [10, 6, 0]), 840_000), after(60));
     let last = ProgressCounts {
         cost: Some(Money::from_micros(5_432_100)),
         ..counts(100, [70, 30, 0])
     };
-    progress.update(last, 4, after(120));
+    progress.update(last, after(120));
     progress.print_line("note: done");
     assert_eq!(
         kept.text(),
@@ -72,8 +77,7 @@ fn plain_progress_prints_every_ten_seconds() {
 fn growing_answer_gets_one_line_a_minute() {
     let start = Instant::now();
     let kept = SharedBuffer::default();
-    let pace = ProgressRate::new(1, ProgressCounts::default(), start);
-    let progress = ProgressDisplay::lines_to(Box::new(kept.clone()), pace, WORDS);
+    let progress = ProgressDisplay::lines_to(Box::new(kept.clone()), 1, start, WORDS);
 
     for (seconds, tokens) in [(10, 0), (20, 1_200), (69, 9_100), (70, 9_200), (80, 9_900)] {
         let in_progress = CallsInProgress { calls: 1, tokens };
@@ -81,7 +85,7 @@ fn growing_answer_gets_one_line_a_minute() {
             in_progress,
             ..ProgressCounts::default()
         };
-        progress.update(counts, 1, start + Duration::from_secs(seconds));
+        progress.update(counts, start + Duration::from_secs(seconds));
     }
     assert_eq!(
         kept.text(),
@@ -91,26 +95,16 @@ fn growing_answer_gets_one_line_a_minute() {
 }
 
 #[test]
-fn stall_replaces_the_estimate() {
-    let pace = ProgressRate::new(100, ProgressCounts::default(), Instant::now());
-    let left = |done, seconds| {
-        pace.left(
-            counts(done, [done, 0, 0]),
-            4,
-            pace.started + Duration::from_secs(seconds),
-            WORDS,
-        )
-    };
-    let texts = [(50, 300), (50, 340), (50, 400), (99, 700), (99, 730)]
-        .map(|(done, seconds)| left(done, seconds).unwrap());
-    let expected = [
-        "about 5 min left",
-        "about 6 min left",
-        "no sample has finished for 100 s",
-        "less than a minute left",
-        "no sample has finished for 30 s",
-    ];
-    assert_eq!(texts, expected);
+fn time_left_has_a_suitable_unit() {
+    let worded = |left_ms| WORDS.time_left(TimeLeft::About { left_ms });
+
+    assert_eq!(worded(59_000), "less than a minute left");
+    assert_eq!(worded(340_000), "about 6 min left");
+    assert_eq!(worded(9_000_000), "about 2.5 h left");
+    assert_eq!(
+        WORDS.time_left(TimeLeft::Stalled { idle_ms: 100_400 }),
+        "no sample has finished for 100 s"
+    );
 }
 
 #[test]
@@ -120,14 +114,9 @@ fn lines_fit_in_80_columns() {
         ..counts(9_999, [3_333, 3_333, 3_333])
     };
     assert!(many.results(WORDS).len() <= 80, "{}", many.results(WORDS));
-    let pace = ProgressRate::new(10_000, ProgressCounts::default(), Instant::now());
-    let left = pace.left(
-        counts(20, [10, 0, 0]),
-        10,
-        pace.started + Duration::from_secs(3_600),
-        WORDS,
-    );
-    let left = left.unwrap();
+    let left = WORDS.time_left(TimeLeft::About {
+        left_ms: 999 * 3_600_000,
+    });
     assert_eq!(left, "about 999.0 h left");
     let bar = format!("evaluation [{:20}] 9999/10000 {left}", "");
     assert!(bar.len() <= 80, "{bar}");
@@ -139,10 +128,9 @@ fn bars_can_be_updated_suspended_and_finished() {
         shared: true,
         bars: true,
     };
-    let pace = ProgressRate::new(2, ProgressCounts::default(), Instant::now());
     let hidden = MultiProgress::with_draw_target(indicatif::ProgressDrawTarget::hidden());
-    let progress = ProgressDisplay::bars_on(hidden, &terminal, pace.clone(), WORDS);
-    progress.update(counts(1, [1, 0, 0]), 1, pace.started + Duration::from_secs(30));
+    let progress = ProgressDisplay::bars_on(hidden, &terminal, 2, ProgressCounts::default(), WORDS);
+    progress.update(with_time_left(counts(1, [1, 0, 0]), 30_000), Instant::now());
     assert_eq!(progress.suspend(|| "printed"), "printed");
     let DisplayMode::Bars(bars) = &progress.0 else {
         panic!("a terminal shows progress bars");

@@ -282,7 +282,8 @@ impl<'a> RunPreparer<'a> {
             run.options.stored_data.clone_from(&self.history.variant_data);
         }
         let problems = inputs.load_with(&run.options, self.cache, messages)?;
-        if self.request.output == FleetOutput::Follow && !self.request.is_experiment {
+        let is_only_run = !self.request.is_experiment && self.request.runs.len() == 1;
+        if self.request.output == FleetOutput::Follow && is_only_run {
             let session = problems
                 .given
                 .is_none()

@@ -12,8 +12,8 @@ use std::process::ExitCode;
 use roundhouse_worker::commands::{cores, io_runtime};
 use tokio::runtime::{Builder, Runtime};
 
-use self::new_run::RunExit;
 pub use self::new_run::hosting::{ParentProcess, host_benchmark};
+pub(super) use self::new_run::{RunExit, check_samples};
 use super::model::served;
 use super::run::LocalRun;
 use super::sharing::allocation::RunPhase;
@@ -58,7 +58,7 @@ pub(super) fn perform(run: LocalRun<'_>) -> anyhow::Result<ExitCode> {
 fn attempt(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     match &run.request.answers {
         AnswerSource::Model => block_on_with(runtime(), new_run::start(run)),
-        AnswerSource::Samples(_) => block_on_with(io_runtime(cores() as usize), new_run::start(run)),
+        AnswerSource::Samples(_) => judge_samples(run),
         AnswerSource::StoredRun(dir) => {
             let code = block_on_with(runtime(), resumed::resume(run, dir))?;
             Ok(RunExit {
@@ -67,6 +67,11 @@ fn attempt(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
             })
         }
     }
+}
+
+/// Judges given programs as a new run.
+pub(super) fn judge_samples(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
+    block_on_with(io_runtime(cores() as usize), new_run::start(run))
 }
 
 /// Creates a runtime whose tasks print in their run's turn.

@@ -76,6 +76,11 @@ pub struct UnpackedProblem {
 }
 
 impl ProblemHead {
+    /// Returns the problem's difficulty, which is empty if it is unknown.
+    pub fn difficulty(&self) -> &str {
+        self.category.as_ref().map_or("", |category| &category.difficulty)
+    }
+
     /// Returns the same name as [`Problem::name`].
     pub fn name(&self) -> String {
         problem_name(self.position)

@@ -53,6 +53,7 @@ impl RunFingerprints {
             attempts_max,
             data_set,
             problems,
+            given_method,
             // `prompts` has the digest of each template in the set.
             prompt_set: _,
             // This only enforces the token limit. An answer that has exceeded it says so, also in a copy.
@@ -91,6 +92,9 @@ impl RunFingerprints {
         self.incidental.add("staged", staged);
         self.incidental.add("attempts-max", attempts_max);
 
+        if let Some(name) = given_method {
+            self.asked.add("given-method", name);
+        }
         // A baseline that is judged again gets stages of its own, which take the samples of the earlier ones.
         if let Some(stage) = stage {
             self.judged.add("stage", stage);
@@ -432,6 +436,28 @@ impl RunFingerprints {
                 self.asked.add_each(name, &sample_checkers);
             }
         }
+    }
+}
+
+impl RunSpec {
+    /// Hashes what a problem asks and what tests it. Unlike a fingerprint, it does not depend on the run's other problems.
+    pub fn content_of(&self, problem: &ProblemSpec) -> Digest {
+        let (function, braces) = match &problem.task {
+            TaskType::Stdio => (None, None),
+            TaskType::Joined { open_braces } => (None, Some(open_braces)),
+            TaskType::Function { entry_point, .. } => (Some(entry_point), None),
+        };
+        let limits = (problem.time_limit_ms, problem.memory_limit_bytes);
+        let applied_limits = (self.evaluation.limits_rule != LimitsRule::default()).then_some(limits);
+        // A built-in harness is identified by its revision, which belongs to the whole run.
+        let harness = problem
+            .task
+            .harness()
+            .filter(|_| self.data_set.benchmark.has_custom_harness());
+
+        let question = (problem.statement, function, braces);
+        let tests = (problem.tests, &problem.tiers, applied_limits, harness);
+        Digest::compute(super::json(&(question, tests)).as_bytes())
     }
 }
 

@@ -151,6 +151,7 @@ impl Run {
             broken: totals.broken,
             cost: self.cost(),
             active_ms: totals.active_ms,
+            time_left: self.time_left(now),
             generation_ms: totals.generation_ms,
             endpoint: self.record.endpoint.clone(),
             generation_slots: self.record.generation_slots,

@@ -16,15 +16,25 @@ impl ScoreTable {
     /// Removes the ranks of each column whose best score is that of a method with a baseline. They would present a win
     /// over a single try as the result.
     pub(super) fn unrank_methods(&mut self) {
-        let has_baseline = |cell: &ScoreCell| {
-            self.compared
-                .iter()
-                .any(|method| method.run == cell.run && method.baseline.is_some())
+        let is_unfair_win = |run: &str, rank: Option<ScoreRank>| {
+            let mut compared = self.compared.iter();
+            rank == Some(ScoreRank::Best)
+                && compared.any(|method| method.run == run && method.baseline.is_some())
         };
+        for shared in &mut self.shared_columns {
+            if shared
+                .cells
+                .iter()
+                .any(|cell| is_unfair_win(&cell.run, cell.rank))
+            {
+                shared.remove_ranks();
+            }
+        }
+
         let columns: Vec<usize> = self
             .cells
             .iter()
-            .filter(|cell| cell.rank == Some(ScoreRank::Best) && has_baseline(cell))
+            .filter(|cell| is_unfair_win(&cell.run, cell.rank))
             .map(|cell| cell.column)
             .collect();
 
@@ -42,6 +52,10 @@ impl ScoreTable {
 /// Finds plain samples of a method's model and column. Those of its saved conclusion come first, then those of its own
 /// experiment, then those with the most similar settings, and then the newest.
 pub(super) fn find(method: usize, runs: &[&ScoredRun], cells: &[ScoreCell]) -> Option<usize> {
+    if !cells[method].has_own_method {
+        return None;
+    }
+
     let concluded = runs[method].terms.as_ref().map(|terms| &terms.baseline);
     if is_direct(runs[method].subject.method.as_deref()?) && concluded.is_none() {
         return None;

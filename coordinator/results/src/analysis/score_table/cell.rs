@@ -3,6 +3,7 @@
 use roundhouse_proto::run::benchmark::{OFFICIAL_SCORE, ProtocolDeparture};
 use serde::Serialize;
 
+use super::problem_set::DifficultyScore;
 use super::settings::RunSetting;
 use crate::model::answered_by::AnsweringModel;
 use crate::model::caveat::Caveat;
@@ -64,6 +65,12 @@ pub(crate) struct ScoreCell {
     /// The method's name in the run's own reports, which decides its colour.
     #[serde(rename = "method_label")]
     pub(crate) method: String,
+    /// Whether the run has carried out that method, and was not given its programs.
+    #[serde(skip)]
+    pub(super) has_own_method: bool,
+    /// Empty for an unfinished run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) by_difficulty: Vec<DifficultyScore>,
     /// Pass@1 by month, with the months counted from the year 0.
     #[serde(skip)]
     pub(crate) by_month: Vec<(f64, PassAt)>,
@@ -135,4 +142,13 @@ pub(crate) enum ScoreRank {
     /// The paired test cannot tell the score from the best one.
     Tied,
     Worse,
+}
+
+impl ScoreRank {
+    /// Whether the best score among these ranks of a column is significantly above all others.
+    pub(crate) fn has_clear_lead(ranks: impl Iterator<Item = Option<Self>>) -> bool {
+        let ranks: Vec<Self> = ranks.flatten().collect();
+        let worse_count = ranks.iter().filter(|rank| **rank == Self::Worse).count();
+        worse_count > 0 && worse_count + 1 == ranks.len()
+    }
 }

@@ -3,12 +3,36 @@
 use super::cell::ScoreRank;
 use super::scored_run::ScoredRun;
 use crate::model::provenance::REFERENCE_MODEL;
-use crate::statistics::paired::p_value;
+use crate::statistics::paired::{SolveCounts, p_value};
+use crate::statistics::pass_at::PassAt;
+use crate::statistics::score_range::ScoreRange;
 
 /// The probability that any equally good run of a column is called worse.
 const ERROR_RATE: f64 = 0.05;
 /// Scores that differ by less, in percentage points, differ only by rounding.
 const ROUNDING: f64 = 1e-9;
+
+/// A run's results on the problems of one column.
+pub(super) struct Competitor {
+    /// Whether its programs are the data set's own solutions.
+    pub(super) is_reference: bool,
+    pub(super) score: Option<PassAt>,
+    pub(super) unfinished: Option<ScoreRange>,
+    /// The counts of each problem, in the same order for all competitors.
+    pub(super) solved: Vec<SolveCounts>,
+}
+
+impl Competitor {
+    /// Takes the results on all of the run's problems.
+    pub(super) fn from_run(run: &ScoredRun) -> Self {
+        Self {
+            is_reference: run.subject.model == REFERENCE_MODEL,
+            score: run.cell.score,
+            unfinished: run.cell.unfinished,
+            solved: run.solved.values().copied().collect(),
+        }
+    }
+}
 
 /// A run's rank, and its corrected p-value against the best run.
 #[derive(Clone, Copy, Default)]
@@ -26,11 +50,11 @@ struct TestAgainstBest {
 
 /// Ranks the runs of a column. Unfinished runs and the data set's own solutions have no rank, and neither has a run
 /// without a competitor. Returns `None` if an unfinished run may still beat the best score.
-pub(super) fn rank(runs: &[&ScoredRun]) -> Option<Vec<RunRank>> {
+pub(super) fn rank(runs: &[Competitor]) -> Option<Vec<RunRank>> {
     let mut ranks = vec![RunRank::default(); runs.len()];
-    let competing = || (0..runs.len()).filter(|&run| runs[run].subject.model != REFERENCE_MODEL);
+    let competing = || (0..runs.len()).filter(|&run| !runs[run].is_reference);
     let scores: Vec<(usize, f64)> = competing()
-        .filter_map(|run| Some((run, runs[run].cell.score?.rate)))
+        .filter_map(|run| Some((run, runs[run].score?.rate)))
         .collect();
     if scores.len() < 2 {
         return Some(ranks);
@@ -38,7 +62,7 @@ pub(super) fn rank(runs: &[&ScoredRun]) -> Option<Vec<RunRank>> {
 
     let best = scores.iter().map(|(_, score)| *score).fold(0.0, f64::max);
     let may_be_beaten = competing()
-        .filter_map(|run| runs[run].cell.unfinished)
+        .filter_map(|run| runs[run].unfinished)
         .any(|range| range.high > best + ROUNDING);
     if may_be_beaten {
         return None;
@@ -52,12 +76,11 @@ pub(super) fn rank(runs: &[&ScoredRun]) -> Option<Vec<RunRank>> {
         ranks[leader].rank = Some(ScoreRank::Best);
     }
 
-    let counts_of = |run: usize| -> Vec<_> { runs[run].solved.values().copied().collect() };
     let mut tests = Vec::new();
     for (run, _) in others {
         let p_value = leaders
             .iter()
-            .map(|&(leader, _)| p_value(&counts_of(leader), &counts_of(run)))
+            .map(|&(leader, _)| p_value(&runs[leader].solved, &runs[run].solved))
             .fold(1.0, f64::min);
         tests.push(TestAgainstBest { run, p_value });
     }

@@ -9,6 +9,7 @@ use roundhouse_proto::{Comparator, Digest};
 use serde::Serialize;
 
 use super::cell::ScoreCell;
+use super::problem_set::ProblemSet;
 use super::settings::{RunSetting, grouped};
 use crate::analysis::against_sampling::Prices;
 use crate::analysis::categories::by_month;
@@ -37,6 +38,7 @@ pub struct ScoredRun {
     pub(super) method_version: Option<u32>,
     /// The counts of each problem, by its id. All runs of a column have the same ids.
     pub(super) solved: BTreeMap<String, SolveCounts>,
+    pub(super) problems: ProblemSet,
     pub(super) judges: RunJudges,
     /// The run's cell, without its position and rank.
     pub(super) cell: ScoreCell,
@@ -88,7 +90,12 @@ impl ScoredRun {
         let benchmark_id = rules.name.clone().or(data_set_name).unwrap_or_default();
 
         let solved = run.solved(SampleTableRow::problem_id);
-        let cell = unplaced_cell(key, run, summary, &solved);
+        let problems = ProblemSet::from_run(run);
+        let mut cell = unplaced_cell(key, run, summary, &solved);
+        if cell.score.is_some() {
+            cell.by_difficulty = problems.scores_by_difficulty(&solved);
+        }
+
         let external = run
             .provenance()
             .filter(|provenance| provenance.external_method.is_some());
@@ -98,6 +105,7 @@ impl ScoredRun {
             started: summary.started.clone(),
             method_version: external.map(|provenance| provenance.method_version.unwrap_or(1)),
             solved,
+            problems,
             measurement: Measurement::from_run(run),
             judges: RunJudges::from_rows(&run.rows),
             origins: SampleOrigins::from_run(run),
@@ -200,6 +208,8 @@ fn unplaced_cell(
         sample_cost: run.cost_of_one_sample(),
         caveats: summary.caveats(),
         method: run.subject().shown_method().unwrap_or_default().to_owned(),
+        has_own_method: run.own_method().is_some(),
+        by_difficulty: Vec::new(),
         by_month: by_month(&run.rows),
         settings: Vec::new(),
     };

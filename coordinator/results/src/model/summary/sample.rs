@@ -3,7 +3,7 @@
 use roundhouse_core::views::summary::{ProblemOutcome, ProblemSummary, SampleWorkers};
 use roundhouse_proto::package::scoring::GroupPoints;
 use roundhouse_proto::run::judging::LimitFrom;
-use roundhouse_proto::{Failure, ProblemSpec, StopReason, Verdict, is_default};
+use roundhouse_proto::{Digest, Failure, ProblemSpec, StopReason, Verdict, is_default};
 use serde::{Deserialize, Serialize};
 use strum::IntoStaticStr;
 
@@ -35,6 +35,8 @@ pub(crate) struct ProblemResult {
     // Files from the earliest releases have only the fields above.
     #[serde(default)]
     pub(crate) source_id: String,
+    /// A hash of the problem's statement and tests. `None` if the file does not record it.
+    pub(crate) problem_sha256: Option<Digest>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) entry_point: Option<String>,
     /// Whether the tests ran in the program's process. Present only for function tasks.

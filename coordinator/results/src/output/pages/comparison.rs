@@ -5,10 +5,9 @@ use std::collections::{HashMap, HashSet};
 use minijinja::context;
 use minijinja::value::Value;
 
-use super::plots::retry::plot_comparisons;
 use super::problem::{self, ProblemFiles};
 use super::problem_rows::{ProblemSamples, sample};
-use super::{PageContext, PageError, address, render, to_value};
+use super::{PageContext, PageError, address, conclusion, render, to_value};
 use crate::analysis::run_pair::RunPair;
 use crate::analysis::score_table::ScoreTable;
 use crate::model::run_data::KeyedRun;
@@ -64,7 +63,7 @@ pub fn page(
     let is_of_method = is_worth_concluding && pair.has_outcome() && !runs[1].1.is_plain_baseline();
 
     let values = context! {
-        conclusion => is_worth_concluding.then(|| conclusion(frame, pair)),
+        conclusion => if is_worth_concluding { conclusion::html(frame, pair)? } else { None },
         is_of_method,
         any_sample => pair.has_samples.contains(&true).then_some(texts.retry.any_sample),
         detectable => pair.detectable.map(|detectable| detectable.text(&texts.pair)),
@@ -87,21 +86,6 @@ pub fn page(
     let body = render("comparison.html", frame.lang, values)?;
 
     frame.page(texts.pages.compare, &frame.trail(), body)
-}
-
-/// Returns the values for `conclusion.html`.
-pub(super) fn conclusion(frame: &PageContext, pair: &RunPair) -> Value {
-    let subject = pair.measured[0].heading().unwrap_or_default();
-    let plot = plot_comparisons(Texts::for_language(frame.lang), std::slice::from_ref(pair));
-
-    context! {
-        outcome => pair.against_sampling.as_ref().map(|comparison| to_value(&comparison.outcome)),
-        lines => pair.conclusion(frame.lang, &[]),
-        plot => plot.map(|plot| plot.shown(frame.lang, &subject)),
-        url => address("/compare", &[("run", &pair.a), ("run", &pair.b)]),
-        method => pair.method_label(),
-        subject,
-    }
 }
 
 /// Renders the page for a request that selects nothing, or something that does not exist.

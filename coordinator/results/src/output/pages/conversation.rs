@@ -14,6 +14,7 @@ use crate::files::method_rounds::split_log;
 use crate::files::session::round_in_transcript;
 use crate::model::run_data::SampleTableRow;
 use crate::model::summary::SampleOutcome;
+use crate::sentences::Texts;
 
 /// How much of a folded message is visible, in characters.
 const PREVIEW_CHARS: usize = 100;
@@ -54,9 +55,11 @@ impl Conversation {
             let lines = transcript().filter(|line| round_of(line) == Some(number));
             let tokens = lines.filter_map(tokens_of).fold(0, u64::saturating_add);
             let report = round_files.map(|round| split_log(&round.report).0);
+            let belief = row.diagnosis.round_beliefs.get(number);
 
             rounds.push(context! {
                 outcome,
+                belief => belief.map(|belief| Texts::for_language(lang).diagnosis.belief(*belief)),
                 tokens,
                 points => points.map(roundhouse_text::number::points),
                 number,

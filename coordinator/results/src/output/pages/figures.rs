@@ -108,11 +108,16 @@ fn totals(
         .collect();
     let sampling = summary.provenance.as_ref().map(Provenance::sent_sampling);
 
-    let findings = summary.findings();
-    let warnings: Vec<String> = findings
-        .iter()
-        .flat_map(|finding| finding.report_lines(lang))
-        .collect();
+    let mut warnings = Vec::new();
+    let mut minor_findings = Vec::new();
+    for finding in summary.findings() {
+        let lines = if finding.is_minor {
+            &mut minor_findings
+        } else {
+            &mut warnings
+        };
+        lines.push(finding.report_lines(lang).join("\n"));
+    }
 
     let about_problems = texts.about_problems(&rules);
 
@@ -132,6 +137,7 @@ fn totals(
         range => to_value(&summary.score_range()),
         window => rules.window.as_ref().map(|window| texts.window_of_run(window, problems)),
         warnings,
+        minor_findings,
         model_notes => texts.answered_by.notes(&summary.answered_by),
         copies => texts.copies.lines(summary),
         retry => texts.retry.lines(summary),

@@ -108,7 +108,7 @@ impl Entry {
     fn matches(&self, filter: &str) -> bool {
         let mut names = vec![self.key().to_owned()];
         for run in self.runs() {
-            let subject = subject_of(run);
+            let subject = run.subject();
             names.extend(subject.shown_method().map(str::to_owned));
             names.extend([subject.model, subject.benchmark]);
         }
@@ -187,23 +187,12 @@ fn common_directory(entries: &[Entry]) -> &Path {
     candidates.find(holds_all).unwrap_or(Path::new(""))
 }
 
-fn subject_of(run: &ListedRun) -> RunSubject {
-    let mut subject = RunSubject::from_summary(run.summary.as_deref());
-    if run.summary.is_none()
-        && let Some(progress) = &run.progress
-    {
-        subject.model.clone_from(&progress.model);
-        subject.benchmark.clone_from(&progress.data_set);
-    }
-    subject
-}
-
 fn problem_count(run: &ListedRun) -> Option<usize> {
     Some(run.summary.as_ref()?.problem_count())
 }
 
 fn describe_run(run: &ListedRun, texts: &Texts) -> String {
-    let subject = subject_of(run);
+    let subject = run.subject();
     let method = subject.shown_method().unwrap_or(texts.existing_programs);
 
     let mut parts = vec![
@@ -213,7 +202,7 @@ fn describe_run(run: &ListedRun, texts: &Texts) -> String {
     ];
     parts.extend(problem_count(run).map(|count| fill(texts.scores.problems, &[&count])));
     parts.retain(|part| !part.is_empty());
-    parts.join(", ")
+    parts.join(texts.pages.comma)
 }
 
 fn describe_experiment(runs: &[&ListedRun], scores: &ScoreTable, texts: &Texts) -> String {
@@ -221,7 +210,7 @@ fn describe_experiment(runs: &[&ListedRun], scores: &ScoreTable, texts: &Texts) 
     if scores.newest_conclusions(texts).is_empty() {
         let mut parts = vec![fill(words.run_count, &[&runs.len()])];
         parts.extend(describe_subjects(runs, texts));
-        return parts.join(", ");
+        return parts.join(texts.pages.comma);
     }
 
     let rows: Vec<&ScoreRow> = scores
@@ -243,7 +232,7 @@ fn describe_experiment(runs: &[&ListedRun], scores: &ScoreTable, texts: &Texts) 
     let is_compared = |run: &&ListedRun| scores.comparisons.iter().any(|row| row.method.run == run.key);
     let compared: Vec<&ListedRun> = runs.iter().copied().filter(is_compared).collect();
     parts.extend(describe_subjects(&compared, texts));
-    parts.join(", ")
+    parts.join(texts.pages.comma)
 }
 
 /// Names or counts the models and the benchmarks, and gives the number of problems if all runs have the same.
@@ -251,7 +240,7 @@ fn describe_subjects(runs: &[&ListedRun], texts: &Texts) -> Vec<String> {
     let words = &texts.pages;
     let mut parts = Vec::new();
 
-    let subjects: Vec<RunSubject> = runs.iter().map(|run| subject_of(run)).collect();
+    let subjects: Vec<RunSubject> = runs.iter().map(|run| run.subject()).collect();
     let models = subjects.iter().map(|subject| subject.model.as_str());
     let benchmarks = subjects.iter().map(|subject| subject.benchmark.as_str());
     parts.extend(name_or_count(models, words.model_count));

@@ -7,6 +7,7 @@
 pub(super) mod bars;
 pub(super) mod curves;
 pub(super) mod looks;
+pub(super) mod rankings;
 pub(super) mod retry;
 
 use base64::Engine as _;
@@ -16,6 +17,7 @@ use minijinja::{HtmlEscape, context};
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 
+use super::prose::punctuated;
 use crate::sentences::Texts;
 
 /// Width of a plot.
@@ -65,14 +67,14 @@ impl Plot {
 
     /// Draws one line of text. `anchor` is `start`, `middle` or `end`, and `y` is the baseline.
     fn text(&mut self, (x, y): (f64, f64), anchor: &str, text: &str) {
-        let text = escaped(text);
+        let text = escaped(&punctuated(text));
         self.shapes +=
             &format!("<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\" fill=\"{INK}\">{text}</text>");
     }
 
     /// Adds text below everything else, in as many lines as it needs.
     fn paragraph(&mut self, left: f64, text: &str) {
-        let text = one_line(text, MESSAGE_CHARS_MAX);
+        let text = punctuated(&one_line(text, MESSAGE_CHARS_MAX));
         let mut rest = text.as_str();
         while !rest.is_empty() {
             let (line, remainder) = rest.split_at(line_end(left, rest));

@@ -254,7 +254,7 @@ fn test(test: &TestOutcome) -> Value {
         context! { line => difference.line, expected => split(expected), output => split(output) }
     });
 
-    context! { difference, ..to_value(test) }
+    context! { difference, own_signal => test.own_signal(), ..to_value(test) }
 }
 
 /// Returns the length in bytes of the common prefix of two lines.

@@ -1,11 +1,13 @@
 //! The progress of a run that has not ended.
 
+use roundhouse_core::views::status::TimeLeft;
 use serde::Serialize;
 
 use super::table::DisplayTable;
 use crate::model::run_data::RunData;
+use crate::model::subject::RunSubject;
 use crate::model::summary::SampleOutcome;
-use crate::statistics::pass_at::{PassAt, so_far};
+use crate::statistics::pass_at::ScoreSoFar;
 
 /// The progress of a run, as its coordinator reports it.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -38,8 +40,15 @@ pub struct LiveProgress {
     pub usd: Option<f64>,
     /// The time spent working on the run, in seconds.
     pub seconds: f64,
+    /// When the run is expected to end.
+    #[serde(skip)]
+    pub time_left: Option<TimeLeft>,
+    /// Pass@1 so far in percent, if the problems have different numbers of samples.
+    pub uneven_score: Option<f64>,
     /// The model's name.
     pub model: String,
+    /// The method's label, which is empty if it has none.
+    pub method: String,
     /// The data set's name.
     pub data_set: String,
     /// When the run was submitted.
@@ -76,10 +85,20 @@ impl LiveProgress {
     }
 
     /// Returns Pass@1 over the problems that have a verdict.
-    pub(super) fn pass_at(&self) -> Option<PassAt> {
+    pub(super) fn score(&self) -> Option<ScoreSoFar> {
         if self.is_later_stage {
             return None;
         }
-        so_far(self.passed, self.passed + self.failed)
+        ScoreSoFar::new(self.passed, self.passed + self.failed, self.uneven_score)
+    }
+
+    /// Returns what the run measures.
+    pub(super) fn subject(&self) -> RunSubject {
+        RunSubject {
+            model: self.model.clone(),
+            method: Some(self.method.clone()).filter(|method| !method.is_empty()),
+            method_label: None,
+            benchmark: self.data_set.clone(),
+        }
     }
 }

@@ -44,6 +44,7 @@ pub fn html(
         failures.push(context! { id, source_id, why => Value::from_safe_string(why) });
     }
 
+    let subject = run.subject();
     let style = STANDARD.encode(Digest::compute(STYLE.as_bytes()).0);
     let values = context! {
         lang => code(lang),
@@ -52,7 +53,7 @@ pub fn html(
         s => to_value(&run.summary),
         figures => Value::from_safe_string(sections.scores),
         plots => Value::from_safe_string(sections.plots),
-        heading => run.subject().heading(),
+        heading => subject.heading_with(subject.shown_method().unwrap_or_default()),
         table,
         failures,
     };

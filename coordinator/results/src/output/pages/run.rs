@@ -7,7 +7,7 @@ use super::problem_rows::StatementReader;
 use super::progress::LiveProgress;
 use super::{PageContext, PageError, address, figures, problems, render, to_value};
 use crate::model::run_data::RunData;
-use crate::model::subject::RunSubject;
+use crate::sentences::Texts;
 
 /// Renders a run's page. `key` identifies the run in URLs.
 ///
@@ -33,22 +33,17 @@ pub fn page(
         tables.push(context! { title => table.title, html });
     }
 
-    let subject = match progress {
-        Some(progress) => RunSubject {
-            model: progress.model.clone(),
-            method: None,
-            method_label: None,
-            benchmark: progress.data_set.clone(),
-        },
-        None => run.subject(),
-    };
+    let subject = progress.map_or_else(|| run.subject(), LiveProgress::subject);
+    let heading = subject.heading_with(method.or(subject.shown_method()).unwrap_or_default());
+    let time_left = progress.and_then(|progress| progress.time_left);
 
     let values = context! {
         key, owner, error, is_live,
-        heading => subject.heading(),
+        heading => heading.as_deref(),
+        time_left => time_left.map(|time| Texts::for_language(frame.lang).progress.time_left(time)),
         tables,
         progress => progress.map(to_value),
-        pass_at => progress.and_then(LiveProgress::pass_at).map(|estimate| to_value(&estimate)),
+        pass_at => progress.and_then(LiveProgress::score).map(|estimate| to_value(&estimate)),
         done => progress.map(LiveProgress::done),
         has_results => run.has_results(),
         figures => Value::from_safe_string(sections.scores),
@@ -56,7 +51,8 @@ pub fn page(
         problems => Value::from_safe_string(problems),
     };
 
-    frame.page(key, &frame.trail(), render("run.html", frame.lang, values)?)
+    let body = render("run.html", frame.lang, values)?;
+    frame.titled_page(heading.as_deref().unwrap_or(key), key, &frame.trail(), body)
 }
 
 /// Returns the URL of a run's page.

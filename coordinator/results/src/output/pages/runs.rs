@@ -7,11 +7,11 @@ use minijinja::value::Value;
 use roundhouse_core::run::ReportLanguage;
 use serde::Serialize;
 
-use super::plots::Plot;
 use super::plots::curves::{CurveAxis, panel};
 use super::plots::looks::FigureLooks;
+use super::plots::{Plot, rankings};
 use super::progress::LiveProgress;
-use super::{PageContext, PageError, address, comparison, last_part, render, to_value};
+use super::{PageContext, PageError, address, conclusion, last_part, render, to_value};
 use crate::analysis::run_pair::RunPair;
 use crate::analysis::score_table::ScoreTable;
 use crate::model::subject::RunSubject;
@@ -38,6 +38,14 @@ pub struct ListedRun {
 }
 
 impl ListedRun {
+    /// Returns what the run measures. Until it has a summary, only its coordinator knows that.
+    pub(super) fn subject(&self) -> RunSubject {
+        match (&self.summary, &self.progress) {
+            (None, Some(progress)) => progress.subject(),
+            (summary, _) => RunSubject::from_summary(summary.as_deref()),
+        }
+    }
+
     /// Whether a page that shows the run has to refresh itself.
     pub(super) fn is_live(&self) -> bool {
         self.progress
@@ -58,15 +66,20 @@ pub fn page(
     scores: &ScoreTable,
     newest: Option<&RunPair>,
 ) -> Result<String, PageError> {
-    let words = &Texts::for_language(frame.lang).pages;
+    let texts = Texts::for_language(frame.lang);
+    let words = &texts.pages;
     let title = experiment.map_or(words.compare, last_part);
 
     let mut rows = Vec::new();
     for run in runs {
         let summary = run.summary.as_deref();
+        let time_left = run.progress.as_ref().and_then(|progress| progress.time_left);
         rows.push(context! {
             run => to_value(run),
-            subject => to_value(&RunSubject::from_summary(summary)),
+            subject => to_value(&run.subject()),
+            score => run.progress.as_ref().and_then(LiveProgress::score).map(|score| score.rate),
+            is_open => run.progress.as_ref().is_some_and(|progress| !progress.is_over),
+            time_left => time_left.map(|time| texts.progress.time_left(time)),
             saved_state => summary.map(|summary| words.saved_state(summary)),
             label => scores.method_of(&run.key, frame.lang),
             has_score => summary.and_then(SummaryDocument::shown_pass_at_1).is_some(),
@@ -90,17 +103,27 @@ pub fn page(
         .map(Value::from_safe_string);
 
     let values = context! {
-        conclusion => newest.map(|pair| comparison::conclusion(frame, pair)),
+        conclusion => newest.map(|pair| newest_conclusion(frame, pair)).transpose()?,
         comparisons,
         title,
         rows,
-        existing_programs => Texts::for_language(frame.lang).existing_programs,
+        existing_programs => texts.existing_programs,
+        clear_lead => texts.scores.clear_lead,
         scores => to_value(&scores.worded(frame.lang)),
         protocol_notes => scores.protocol_notes(frame.lang),
         is_live => runs.iter().any(ListedRun::is_live),
         benchmarks,
     };
     frame.page(title, &frame.trail(), render("runs.html", frame.lang, values)?)
+}
+
+fn newest_conclusion(frame: &PageContext, pair: &RunPair) -> Result<Value, PageError> {
+    Ok(context! {
+        html => conclusion::html(frame, pair)?,
+        url => address("/compare", &[("run", &pair.a), ("run", &pair.b)]),
+        method => pair.method_label(),
+        subject => pair.measured[0].heading(),
+    })
 }
 
 /// Returns the URL of an experiment's page.
@@ -120,6 +143,9 @@ pub(super) fn plots(lang: ReportLanguage, scores: &ScoreTable) -> Vec<(String, V
     let plot = |axis, series: &[_]| panel(&texts.pages, axis, series, &runs);
 
     let mut by_column = Vec::new();
+    for ranking in scores.shared_rankings(texts) {
+        by_column.push((ranking.heading.clone(), rankings::plots(&texts.pages, &ranking)));
+    }
     for column in &columns {
         let plots = [
             panel(&texts.pages, CurveAxis::Step, &column.by_step, &steps),
@@ -128,7 +154,11 @@ pub(super) fn plots(lang: ReportLanguage, scores: &ScoreTable) -> Vec<(String, V
             plot(CurveAxis::Dollars, &column.by_cost).or_else(|| plot(CurveAxis::Tokens, &column.by_tokens)),
         ];
 
-        let plots: Vec<Plot> = plots.into_iter().flatten().collect();
+        let ranked = column
+            .ranking
+            .iter()
+            .flat_map(|ranking| rankings::plots(&texts.pages, ranking));
+        let plots: Vec<Plot> = ranked.chain(plots.into_iter().flatten()).collect();
         if !plots.is_empty() {
             by_column.push((column.heading.clone(), plots));
         }

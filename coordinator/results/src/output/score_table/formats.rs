@@ -40,7 +40,13 @@ impl ScoreTable {
     }
 
     pub(super) fn aligned(&self, table: &WordedTable, lang: ReportLanguage) -> String {
-        let cell = |cell: &WordedCell| format!("{:>5} {}", cell.score, words(&[&cell.interval, &cell.marks]));
+        let cell = |cell: &WordedCell| {
+            format!(
+                "{:>5} {}",
+                cell.score,
+                words(&[&cell.interval, &cell.size, &cell.marks])
+            )
+        };
 
         let names = table.headings.iter().map(|[name, _]| name.clone());
         let details = table.headings.iter().map(|[_, details]| details.clone());
@@ -70,7 +76,7 @@ impl ScoreTable {
                 ""
             };
             let score = format!("{bold}{}{bold}", cell.score);
-            words(&[&score, &cell.interval, &markdown(&cell.marks)])
+            words(&[&score, &cell.interval, &cell.size, &markdown(&cell.marks)])
         };
         let line = |cells: Vec<String>| markdown_row(&cells);
         let heading = |[name, details]: &[String; 2]| {

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 
 use roundhouse_core::run::ReportLanguage::En;
 
-use super::wording::{WordedCell, WordedRow};
+use super::layout::ShownColumn;
+use super::notes::ColumnNote;
+use super::wording::{WordedCell, WordedRow, WordedTable};
 use crate::analysis::score_table::cell::{ScoreCell, ScoreRank};
 use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::{ScoreColumn, ScoreTable};
@@ -26,14 +28,8 @@ impl ScoreTable {
     fn latex_scores(&self) -> String {
         let mut table = self.worded(En);
 
-        let mut names: Vec<String> = table.headings.iter().map(|[name, _]| latex(name)).collect();
-        let first_column = names.len() - self.columns.len();
-        for (index, column) in self.columns.iter().enumerate() {
-            // A mark that every cell of a column has moves to the heading.
-            let marks = take_shared_marks(&mut table.rows, index);
-            names[first_column + index] = latex(&self.title_of(column)) + &marks;
-        }
-        let details: Vec<String> = table.headings.iter().map(|[_, details]| latex(details)).collect();
+        let columns = self.shown_columns();
+        let [names, details] = self.latex_headings(&columns, &mut table);
 
         let rows: String = table
             .rows
@@ -45,7 +41,7 @@ impl ScoreTable {
             .legend
             .iter()
             .map(|&(mark, meaning)| self.legend_entry(mark, meaning));
-        let short_notes = self.short_notes().map(|note| latex(&line(&note)));
+        let short_notes = self.short_notes().into_iter().map(|note| latex(&line(&note)));
         let notes: String = legend.chain(short_notes).map(|note| note + ".\n").collect();
         let comments: String = table
             .notes
@@ -58,10 +54,40 @@ impl ScoreTable {
              \\hline\n{names}{details}\\hline\n{rows}\\hline\n\\end{{tabular}}\n\
              \\par\\smallskip\\footnotesize\\raggedright\n{notes}{comments}\\end{{table}}\n",
             caption = latex(&table.caption),
-            columns = "c".repeat(self.columns.len()),
+            columns = "c".repeat(columns.len()),
             names = latex_row(&names),
             details = latex_row(&details),
         )
+    }
+
+    /// Returns the cells of both lines of the heading. Neighbouring columns of one benchmark share their title, and a mark
+    /// that every cell of a column has moves to its heading.
+    fn latex_headings(&self, columns: &[ShownColumn<'_>], table: &mut WordedTable) -> [Vec<String>; 2] {
+        let first_column = table.headings.len() - columns.len();
+        let mut names: Vec<String> = table.headings[..first_column]
+            .iter()
+            .map(|[name, _]| latex(name))
+            .collect();
+        let mut details: Vec<String> = table.headings.iter().map(|[_, details]| latex(details)).collect();
+
+        let titles: Vec<(usize, String)> = columns
+            .iter()
+            .map(|column| latex(&self.paper_title(column)))
+            .enumerate()
+            .collect();
+        for group in titles.chunk_by(|(_, a), (_, b)| a == b) {
+            if let [(column, title)] = group {
+                names.push(title.clone() + &take_shared_marks(&mut table.rows, *column));
+                continue;
+            }
+
+            let (_, title) = &group[0];
+            names.push(format!("\\multicolumn{{{}}}{{c}}{{{title}}}", group.len()));
+            for &(column, _) in group {
+                details[first_column + column] += &take_shared_marks(&mut table.rows, column);
+            }
+        }
+        [names, details]
     }
 
     fn legend_entry(&self, mark: char, meaning: &str) -> String {
@@ -93,33 +119,41 @@ impl ScoreTable {
         line(&settings.join(", "))
     }
 
-    /// Returns at most one note for each column, those on official scores, and one about the wording of the prompts.
-    fn short_notes(&self) -> impl Iterator<Item = String> {
-        let wording = self.wording_note(&EN, |column| self.title_of(column));
-        let columns = self.columns.iter().enumerate();
-        let official =
-            columns.flat_map(|(index, column)| self.official_notes(index, &self.title_of(column), &EN));
+    /// Returns the notes on the columns and on official scores, and one about the wording of the prompts.
+    fn short_notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        for shared in &self.shared_columns {
+            let title = self.paper_title(&ShownColumn::Shared(shared));
+            let [_, details] = shared.heading(&EN);
+            let of_column = self.shared_column_notes(shared, &settings::listed(&shared.differing), &EN);
+            notes.extend(of_column.iter().map(|note| format!("{title}, {details}: {note}")));
+        }
 
-        self.columns
-            .iter()
-            .filter_map(|column| self.short_note(column))
-            .chain(official)
-            .chain(wording)
+        let heading = |column: &ScoreColumn| {
+            let [_, details] = column.heading(&EN);
+            [self.title_of(column), details]
+        };
+        notes.extend(self.notes_by_benchmark(heading, |index| self.short_notes_of(index)));
+        notes.extend(self.wording_note(&EN, |column| self.title_of(column)));
+        notes
     }
 
-    fn short_note(&self, column: &ScoreColumn) -> Option<String> {
-        let mut notes = Vec::new();
+    fn short_notes_of(&self, index: usize) -> Vec<ColumnNote> {
+        let column = &self.columns[index];
+        let mut texts = Vec::new();
         if let Some(window) = &column.window {
-            notes.push(format!("contests from {} to {}", window.since, window.until));
+            texts.push(format!("contests from {} to {}", window.since, window.until));
         }
         if !column.differing.is_empty() {
-            notes.push(fill(EN.scores.differing, &[&settings::listed(&column.differing)]));
+            texts.push(fill(EN.scores.differing, &[&settings::listed(&column.differing)]));
         }
-        notes.extend(self.price_note(column, &EN));
-        notes.extend(self.statement_rules_note(column, &EN));
-        notes.extend(column.warning.clone());
+        texts.extend(self.price_note(column, &EN));
+        texts.extend(self.statement_rules_note(column, &EN));
+        texts.extend(column.warning.clone());
 
-        (!notes.is_empty()).then(|| format!("{}: {}", self.title_of(column), notes.join("; ")))
+        let mut notes: Vec<ColumnNote> = texts.into_iter().map(ColumnNote::for_all_rows).collect();
+        notes.extend(self.official_notes(index, &EN));
+        notes
     }
 }
 
@@ -159,6 +193,9 @@ fn latex_cell(cell: &WordedCell) -> String {
     }
     if !cell.interval.is_empty() {
         text += &format!(" {{\\scriptsize {}}}", cell.interval);
+    }
+    if !cell.size.is_empty() {
+        text += &format!(" {{\\scriptsize {}}}", cell.size);
     }
     text
 }

@@ -22,8 +22,14 @@ impl ScoreTable {
             .iter()
             .all(|cell| cell.marked_departures().next().is_some());
         let mut used_marks = String::new();
-        for cell in &self.cells {
-            let Some(worded) = &mut table.rows[cell.row].cells[cell.column] else {
+        let columns = self.shown_columns();
+        let places = columns.iter().enumerate().flat_map(|(index, column)| {
+            self.shown_cells(column)
+                .into_iter()
+                .map(move |cell| (index, cell.own))
+        });
+        for (column, cell) in places {
+            let Some(worded) = &mut table.rows[cell.row].cells[column] else {
                 continue;
             };
             // A range of 50 points or more says nothing about the score.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use super::rankings::Ranking;
 use crate::analysis::score_table::ScoreTable;
 use crate::analysis::score_table::cell::ScoreCell;
 use crate::analysis::score_table::names::{NamePart, parts, without_directories};
@@ -13,6 +14,8 @@ use crate::statistics::pass_at::PassAt;
 
 /// What replaces the step in the name of a series.
 const STEP: &str = "{n}";
+/// A series with this many steps is taken for the checkpoints of a training run.
+const STEPS_MIN: usize = 3;
 
 /// Scores that belong together, in ascending order of their positions on the horizontal axis.
 #[derive(Clone, Debug, PartialEq)]
@@ -27,9 +30,11 @@ pub(crate) struct ScoreSeries {
 
 /// The series of one column. Those of single runs are in descending order of Pass@1.
 #[derive(Debug)]
-pub(crate) struct ColumnSeries {
+pub(crate) struct ColumnSeries<'t> {
     /// The benchmark, its number of problems and its settings.
     pub(crate) heading: String,
+    /// `None` for the checkpoints of a training run, which `by_step` shows better.
+    pub(crate) ranking: Option<Ranking<'t>>,
     pub(crate) by_step: Vec<ScoreSeries>,
     pub(crate) by_k: Vec<ScoreSeries>,
     pub(crate) by_month: Vec<ScoreSeries>,
@@ -56,13 +61,13 @@ struct FinishedCell<'t> {
 
 impl ScoreTable {
     /// Returns the series of each column.
-    pub(crate) fn series(&self, texts: &Texts) -> Vec<ColumnSeries> {
+    pub(crate) fn series(&self, texts: &Texts) -> Vec<ColumnSeries<'_>> {
         (0..self.columns.len())
             .map(|index| self.column_series(index, texts))
             .collect()
     }
 
-    fn column_series(&self, index: usize, texts: &Texts) -> ColumnSeries {
+    fn column_series(&self, index: usize, texts: &Texts) -> ColumnSeries<'_> {
         let mut finished: Vec<FinishedCell<'_>> = self
             .cells
             .iter()
@@ -71,23 +76,12 @@ impl ScoreTable {
             .collect();
         let by_step = self.by_step(&finished, texts);
 
-        let models: Vec<&str> = self.rows.iter().map(|row| row.model.as_str()).collect();
         finished.sort_by(|a, b| b.score.rate.total_cmp(&a.score.rate));
         let each = |points: fn(&ScoreCell, PassAt) -> Vec<(f64, PassAt)>| -> Vec<ScoreSeries> {
             let series = finished.iter().map(|run| {
-                let row = &self.rows[run.cell.row];
-                let mut labels = vec![row.method(texts)];
-                if run.cell.is_dependent() {
-                    labels.push(texts.copies.series.to_owned());
-                }
-
                 let points = points(run.cell, run.score);
-                if points.len() == 1 && self.is_baseline(run.cell) {
-                    labels.push(texts.scores.one_try_series.to_owned());
-                }
-
                 ScoreSeries {
-                    name: listed(&without_directories(&row.model, &models), &labels),
+                    name: self.series_name(run.cell, points.len(), texts),
                     row: Some(run.cell.row),
                     method: Some(run.cell.method.clone()),
                     points,
@@ -100,12 +94,30 @@ impl ScoreTable {
         let [_, details] = column.heading(texts);
         ColumnSeries {
             heading: format!("{}, {details}", self.title_of(column)),
+            ranking: self
+                .ranking_of(index, texts)
+                .filter(|_| by_step.iter().all(|line| line.points.len() < STEPS_MIN)),
             by_step,
             by_k: each(|cell, _| ScoreSeries::points_by_k(cell.pass_at_k.as_deref().unwrap_or_default())),
             by_month: each(|cell, _| cell.by_month.clone()),
             by_cost: each(|cell, score| spent(cell.sample_cost.cost_usd, score)),
             by_tokens: each(|cell, score| spent(cell.sample_cost.tokens, score)),
         }
+    }
+
+    /// Names a run in a plot in which it has `point_count` points.
+    pub(super) fn series_name(&self, cell: &ScoreCell, point_count: usize, texts: &Texts) -> String {
+        let row = &self.rows[cell.row];
+        let mut labels = vec![row.method(texts)];
+        if cell.is_dependent() {
+            labels.push(texts.copies.series.to_owned());
+        }
+        if point_count == 1 && self.is_baseline(cell) {
+            labels.push(texts.scores.one_try_series.to_owned());
+        }
+
+        let models: Vec<&str> = self.rows.iter().map(|row| row.model.as_str()).collect();
+        listed(&without_directories(&row.model, &models), &labels)
     }
 
     /// Finds the models whose names differ only in numbers, one of which is the step. Runs share a series if their other

@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+mod shared_problems;
+
 use roundhouse_core::run::ReportLanguage::{En, Zh};
 use roundhouse_proto::Digest;
 use serde_json::{Value, json};
@@ -22,6 +24,11 @@ fn run(model: &str, outcomes: &str, changes: &[(&str, Value)]) -> FoundRun {
 }
 
 fn run_in(dir: &str, model: &str, outcomes: &str, changes: &[(&str, Value)]) -> FoundRun {
+    let key = format!("{dir}/{}", outcomes.replace(' ', ""));
+    run_with(&key, model, results_of(outcomes), changes)
+}
+
+fn results_of(outcomes: &str) -> Vec<Value> {
     let mut results = Vec::new();
     for (n, samples) in outcomes
         .split(' ')
@@ -34,6 +41,10 @@ fn run_in(dir: &str, model: &str, outcomes: &str, changes: &[(&str, Value)]) -> 
                 "outcome": outcome})
         }));
     }
+    results
+}
+
+fn run_with(key: &str, model: &str, results: Vec<Value>, changes: &[(&str, Value)]) -> FoundRun {
     let mut summary = json!({"model": model, "passed": 0, "total": 0, "provenance": {
         "model": model, "method": "direct", "measured": true, "sampling": {"temperature": 0.0, "max_tokens": 4096},
         "data_set": {"name": "B", "path": "b.jsonl", "sha256": Digest::compute(b"b"), "format": "f", "rows": 9,
@@ -43,9 +54,8 @@ fn run_in(dir: &str, model: &str, outcomes: &str, changes: &[(&str, Value)]) -> 
     for (path, value) in changes {
         *path.split('/').fold(&mut summary, |object, key| &mut object[key]) = value.clone();
     }
-    let file = json!({"summary": summary, "results": results}).to_string();
-    let key = format!("{dir}/{}", outcomes.replace(' ', ""));
-    ScoredRun::from_run(&key, &RunData::parse(file.as_bytes(), b"").unwrap())
+    let file = json!({"summary": summary, "results": Value::Array(results)}).to_string();
+    ScoredRun::from_run(key, &RunData::parse(file.as_bytes(), b"").unwrap())
 }
 
 /// Returns the outcomes of 20 problems, of which the first `passed` pass.
@@ -340,8 +350,8 @@ fn other_problems_or_rules_are_other_columns() {
         headings("0", &[("provenance/language", json!("cpp"))]),
         "bench, 1 problem, language=cpp; bench, 2 problems, language=python3"
     );
-    assert_eq!(headings("0", &[]), "bench, 1 problem; bench, 2 problems");
-    assert_eq!(headings("- 0 1", &[]).matches("2 problems, subset=").count(), 2);
+    assert_eq!(headings("- - 0", &[]), "bench, 1 problem; bench, 2 problems");
+    assert_eq!(headings("- - 0 1", &[]).matches("2 problems, subset=").count(), 2);
     assert_eq!(
         headings(
             "0 1",
@@ -654,7 +664,8 @@ fn costs_of_benchmarks_stay_apart() {
         run("b", "1", &[cost(2.0)]),
         run("a", "11", &[cost(6.0), other_benchmark()]),
     ];
-    let columns = ScoreTable::from_runs(&runs).series(&EN);
+    let table = ScoreTable::from_runs(&runs);
+    let columns = table.series(&EN);
     let costs = columns
         .iter()
         .map(|column| Vec::from_iter(column.by_cost.iter().map(|series| series.points[0].0)));

@@ -1,20 +1,16 @@
-//! Puts the table of scores into words: its headings, cells, legend and notes. The result is plain text of one line
+//! Puts the table of scores into words: its headings, cells and legend. The result is plain text of one line
 //! each, which every format still has to escape.
-
-use std::collections::{BTreeMap, BTreeSet};
 
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_proto::amounts::usd;
-use roundhouse_proto::run::benchmark::{OFFICIAL_SCORE, ProtocolDeparture};
 use serde::Serialize;
 
-use crate::analysis::score_table::cell::{ScoreCell, ScoreRank};
+use super::layout::ShownColumn;
+use crate::analysis::score_table::cell::{CellValue, ScoreCell, ScoreRank};
 use crate::analysis::score_table::names::line;
-use crate::analysis::score_table::scored_run::LeftOutReason;
-use crate::analysis::score_table::settings::{RunSetting, listed};
+use crate::analysis::score_table::settings::listed;
 use crate::analysis::score_table::{CellMeasure, ScoreColumn, ScoreRow, ScoreTable};
 use crate::model::caveat::{Caveat, CaveatKind};
-use crate::model::settings;
 use crate::sentences::{EN, Texts, fill};
 use crate::statistics::score_range::ScoreRange;
 
@@ -32,6 +28,8 @@ pub(crate) struct WordedTable {
     /// The marks that occur, each with its meaning.
     pub(super) legend: Vec<(char, &'static str)>,
     pub(super) notes: Vec<String>,
+    /// Whether some cell [leads](WordedCell::leads).
+    has_lead: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -48,8 +46,20 @@ pub(super) struct WordedCell {
     pub(super) score: String,
     /// Empty if the value has no confidence interval.
     pub(super) interval: String,
+    /// The number of the run's problems, if the heading does not have it.
+    pub(super) size: String,
     pub(super) marks: String,
     pub(super) rank: Option<ScoreRank>,
+    /// Whether the score is significantly above all others of its column.
+    leads: bool,
+}
+
+/// A run's place in a printed column.
+pub(super) struct ShownCell<'t> {
+    /// The run's cell in its own column.
+    pub(super) own: &'t ScoreCell,
+    value: Option<CellValue>,
+    rank: Option<ScoreRank>,
 }
 
 impl ScoreTable {
@@ -60,20 +70,37 @@ impl ScoreTable {
             [texts.pages.model.to_owned(), String::new()],
             [texts.pages.method.to_owned(), String::new()],
         ];
-        headings.extend(self.columns.iter().map(|column| column.heading(texts)));
+        let columns = self.shown_columns();
+        headings.extend(columns.iter().map(|column| self.heading_of(column, texts)));
 
         let empty_row = |row: &ScoreRow| WordedRow {
             model: line(&row.model),
             method: row.method(texts),
-            cells: self.columns.iter().map(|_| None).collect(),
+            cells: columns.iter().map(|_| None).collect(),
         };
         let mut rows: Vec<WordedRow> = self.rows.iter().map(empty_row).collect();
 
         let mut legend = Vec::new();
-        for cell in &self.cells {
-            let marks = self.marks_of(cell, texts);
-            rows[cell.row].cells[cell.column] = Some(self.worded_cell(cell, &marks, texts));
-            legend.extend(marks);
+        let mut has_lead = false;
+        for (index, column) in columns.iter().enumerate() {
+            let cells = self.shown_cells(column);
+            let has_clear_lead = ScoreRank::has_clear_lead(cells.iter().map(|cell| cell.rank));
+            has_lead |= has_clear_lead;
+
+            for cell in &cells {
+                let marks = self.marks_of(cell, texts);
+                let mut worded = self.worded_cell(cell, &marks, texts);
+                worded.leads = has_clear_lead && cell.rank == Some(ScoreRank::Best);
+                if matches!(column, ShownColumn::Merged(..)) {
+                    worded.size = fill(
+                        texts.scores.of_problems,
+                        &[&self.columns[cell.own.column].problems],
+                    );
+                }
+
+                rows[cell.own.row].cells[index] = Some(worded);
+                legend.extend(marks);
+            }
         }
         legend.sort_unstable();
         legend.dedup();
@@ -84,11 +111,37 @@ impl ScoreTable {
             caption: self.caption(lang, str::to_owned),
             legend,
             notes: self.notes(lang),
+            has_lead,
         }
     }
 
+    /// Returns the cells of a printed column, in the order of their rows.
+    pub(super) fn shown_cells<'t>(&'t self, column: &ShownColumn<'t>) -> Vec<ShownCell<'t>> {
+        if let ShownColumn::Shared(shared) = column {
+            let cells = shared.cells.iter().map(|cell| ShownCell {
+                own: self.own_cell(cell),
+                value: self.shared_value(cell),
+                rank: cell.rank,
+            });
+            return cells.collect();
+        }
+
+        let cells = self
+            .cells
+            .iter()
+            .filter(|cell| column.sources().contains(&cell.column));
+        cells
+            .map(|own| ShownCell {
+                own,
+                value: self.value_of(own),
+                rank: own.rank,
+            })
+            .collect()
+    }
+
     /// Returns the marks that apply to a cell, each with its meaning.
-    fn marks_of(&self, cell: &ScoreCell, texts: &Texts) -> Vec<(char, &'static str)> {
+    fn marks_of(&self, shown: &ShownCell<'_>, texts: &Texts) -> Vec<(char, &'static str)> {
+        let cell = shown.own;
         let words = &texts.scores;
         let has_model_warning = !self.twin_notes(cell, texts).is_empty()
             || cell
@@ -104,8 +157,8 @@ impl ScoreTable {
         };
 
         let marks = [
-            ('*', words.best, cell.rank == Some(ScoreRank::Best)),
-            ('=', words.tied, cell.rank == Some(ScoreRank::Tied)),
+            ('*', words.best, shown.rank == Some(ScoreRank::Best)),
+            ('=', words.tied, shown.rank == Some(ScoreRank::Tied)),
             ('d', words.departs, cell.marked_departures().next().is_some()),
             ('m', texts.answered_by.mark, has_model_warning),
             ('n', words.offline, cell.offline),
@@ -131,8 +184,12 @@ impl ScoreTable {
         }
     }
 
-    fn worded_cell(&self, cell: &ScoreCell, marks: &[(char, &str)], texts: &Texts) -> WordedCell {
-        let shown = self.value_of(cell);
+    fn worded_cell(&self, cell: &ShownCell<'_>, marks: &[(char, &str)], texts: &Texts) -> WordedCell {
+        let ShownCell {
+            own: cell,
+            value: shown,
+            rank,
+        } = *cell;
         let score = match (shown, self.range_of(cell)) {
             (Some(shown), _) if self.measure == CellMeasure::Cost => usd(shown.value),
             (Some(shown), _) => format!("{:.1}", shown.value),
@@ -149,8 +206,10 @@ impl ScoreTable {
             run: cell.run.clone(),
             score,
             interval,
+            size: String::new(),
             marks: marks.iter().map(|(mark, _)| mark).collect(),
-            rank: cell.rank,
+            rank,
+            leads: false,
         }
     }
 
@@ -190,237 +249,6 @@ impl ScoreTable {
             line(&column.title)
         }
     }
-
-    /// Returns one note for all benchmarks whose prompt has our own wording. It lists their rows, unless it applies to all.
-    pub(super) fn wording_note(
-        &self,
-        texts: &Texts,
-        name: impl Fn(&ScoreColumn) -> String,
-    ) -> Option<String> {
-        let has_own_wording = |cell: &&ScoreCell| {
-            let mut departures = cell.departures.iter().flatten();
-            departures.any(ProtocolDeparture::is_own_wording)
-        };
-
-        let mut cells_by_name = BTreeMap::<String, Vec<&ScoreCell>>::new();
-        for cell in &self.cells {
-            let column = &self.columns[cell.column];
-            cells_by_name.entry(name(column)).or_default().push(cell);
-        }
-
-        let mut names = Vec::new();
-        for (name, cells) in cells_by_name {
-            let (own, others): (Vec<_>, Vec<_>) = cells.into_iter().partition(has_own_wording);
-            let rows: BTreeSet<String> = own.iter().map(|cell| self.row_name(cell, texts)).collect();
-
-            if others.is_empty() {
-                names.push(name);
-            } else if !rows.is_empty() {
-                let rows: Vec<String> = rows.into_iter().collect();
-                names.push(format!("{name} ({})", rows.join("; ")));
-            }
-        }
-        if names.is_empty() {
-            return None;
-        }
-
-        Some(fill(texts.scores.own_wording, &[&names.join(", ")]))
-    }
-
-    fn row_name(&self, cell: &ScoreCell, texts: &Texts) -> String {
-        let row = &self.rows[cell.row];
-        format!("{} / {}", row.model, row.method(texts))
-    }
-
-    /// Returns what a reader must know beside the cells, as one line each.
-    pub fn notes(&self, lang: ReportLanguage) -> Vec<String> {
-        let mut notes = self.notes_with(lang, settings::listed, |cell| self.notes_of(cell, lang));
-        notes.extend(self.caveats_by_topic(lang, Caveat::is_said_once));
-        notes
-    }
-
-    /// Returns the notes on the columns, those that `of_cell` returns, and those on the whole table. `list_settings` words
-    /// the settings that differ in a column.
-    pub(super) fn notes_with(
-        &self,
-        lang: ReportLanguage,
-        list_settings: impl Fn(&[&str]) -> String,
-        of_cell: impl Fn(&ScoreCell) -> Vec<String>,
-    ) -> Vec<String> {
-        let texts = Texts::for_language(lang);
-        let words = &texts.scores;
-
-        let mut notes = Vec::new();
-        for (index, column) in self.columns.iter().enumerate() {
-            let name = self.name_in_notes(column, texts);
-            let of_column = column.notes(texts, &list_settings(&column.differing));
-            notes.extend(of_column.iter().map(|note| format!("{name}: {note}")));
-            notes.extend(
-                self.price_note(column, texts)
-                    .map(|note| format!("{name}: {note}")),
-            );
-            if let Some(note) = self.statement_rules_note(column, texts) {
-                notes.push(format!("{name}: {}", fill(words.official_cells, &[&note])));
-            }
-            notes.extend(self.official_notes(index, &name, texts));
-            notes.extend(self.cell_notes(index, &name, texts, &of_cell));
-        }
-
-        notes.extend(self.wording_note(texts, |column| column.benchmark.clone()));
-        notes.extend(self.left_out.iter().map(|left_out| match &left_out.reason {
-            LeftOutReason::NoResults => fill(words.no_results, &[&left_out.run]),
-            LeftOutReason::Retry => fill(words.retry, &[&left_out.run]),
-            LeftOutReason::Superseded => fill(words.superseded, &[&left_out.run]),
-            LeftOutReason::Unreadable(error) => fill(words.unreadable, &[&left_out.run, error]),
-        }));
-
-        notes.iter().map(|note| line(note)).collect()
-    }
-
-    /// Returns those of the [notes](Self::notes) that say how runs depart from their protocols.
-    pub(crate) fn protocol_notes(&self, lang: ReportLanguage) -> Vec<String> {
-        let texts = Texts::for_language(lang);
-
-        let mut notes = Vec::new();
-        for (index, column) in self.columns.iter().enumerate() {
-            let name = self.name_in_notes(column, texts);
-            notes.extend(self.cell_notes(index, &name, texts, |cell| departure_notes(cell, texts)));
-        }
-        notes.extend(self.wording_note(texts, |column| column.benchmark.clone()));
-
-        notes.iter().map(|note| line(note)).collect()
-    }
-
-    /// Warns if a column shows costs at different prices.
-    pub(super) fn price_note(&self, column: &ScoreColumn, texts: &Texts) -> Option<String> {
-        let applies = self.measure == CellMeasure::Cost && column.prices_differ;
-        applies.then(|| texts.scores.prices_differ.to_owned())
-    }
-
-    /// Says so if the scores that a column shows are not those of the official judge.
-    pub(super) fn statement_rules_note(&self, column: &ScoreColumn, texts: &Texts) -> Option<String> {
-        let shows_passes = matches!(self.measure, CellMeasure::PassAt1 | CellMeasure::PassAt(_));
-        (shows_passes && column.has_statement_rules).then(|| texts.scores.statement_rules.to_owned())
-    }
-
-    /// Names the rows whose official score is shown in the column called `name`, but is not comparable with published ones.
-    pub(super) fn official_notes(&self, column: usize, name: &str, texts: &Texts) -> Vec<String> {
-        if !matches!(&self.measure, CellMeasure::Named(score) if score == OFFICIAL_SCORE) {
-            return Vec::new();
-        }
-
-        self.cell_notes(column, name, texts, |cell| {
-            let note = cell
-                .official_departure()
-                .map(|departure| texts.official_departure(departure));
-            note.into_iter().collect()
-        })
-    }
-
-    /// Returns the name of a column's benchmark, with its details if the benchmark has several columns.
-    pub(super) fn name_in_notes(&self, column: &ScoreColumn, texts: &Texts) -> String {
-        let [name, details] = column.heading(texts);
-        let column_count = self
-            .columns
-            .iter()
-            .filter(|other| other.benchmark == column.benchmark)
-            .count();
-
-        if column_count > 1 {
-            format!("{name}, {details}")
-        } else {
-            name
-        }
-    }
-
-    /// Returns the notes on the cells of the column called `name`. A note lists its rows, unless it applies to all.
-    fn cell_notes(
-        &self,
-        column: usize,
-        name: &str,
-        texts: &Texts,
-        notes_of: impl Fn(&ScoreCell) -> Vec<String>,
-    ) -> Vec<String> {
-        let cells: Vec<&ScoreCell> = self.cells.iter().filter(|cell| cell.column == column).collect();
-
-        let mut rows_by_note = BTreeMap::<String, Vec<String>>::new();
-        for cell in &cells {
-            for note in notes_of(cell) {
-                rows_by_note
-                    .entry(note)
-                    .or_default()
-                    .push(self.row_name(cell, texts));
-            }
-        }
-
-        rows_by_note
-            .into_iter()
-            .map(|(note, rows)| {
-                if rows.len() == cells.len() {
-                    format!("{name}: {note}")
-                } else {
-                    format!("{name}, {}: {note}", rows.join("; "))
-                }
-            })
-            .collect()
-    }
-
-    /// Names the other rows to which a cell's model has also answered.
-    fn twin_notes(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
-        let other_models = self
-            .cells
-            .iter()
-            .filter(|other| self.rows[other.row].model != self.rows[cell.row].model)
-            .flat_map(|other| &other.answered_by);
-
-        let mut warnings = Vec::new();
-        for model in &cell.answered_by {
-            if let Some(twin) = other_models.clone().find(|other| model.is_twin_of(other)) {
-                warnings.push(fill(texts.answered_by.twin, &[&model.reported, &twin.asked]));
-            }
-        }
-        warnings
-    }
-
-    fn notes_of(&self, cell: &ScoreCell, lang: ReportLanguage) -> Vec<String> {
-        let texts = Texts::for_language(lang);
-        let mut notes = departure_notes(cell, texts);
-        notes.extend(self.identity_notes(cell, texts));
-        let own_caveats = cell.caveats.iter().filter(|caveat| !caveat.is_said_once());
-        notes.extend(own_caveats.map(|caveat| caveat.text.capitalised(lang)));
-
-        if let Some(range) = &cell.unfinished {
-            notes.push(fill(
-                texts.scores.without_verdict,
-                &[&range.without_verdict, &range.total],
-            ));
-        } else if self.value_of(cell).is_none() {
-            notes.push(fill(texts.scores.no_value, &[&self.measure]));
-        }
-
-        if !cell.shares_samples.is_empty() {
-            let others = cell.shares_samples.iter();
-            let others: Vec<String> = others
-                .map(|other| format!("{} ({})", other.run, other.samples))
-                .collect();
-            notes.push(fill(texts.copies.cell, &[&others.join(", ")]));
-        }
-        notes
-    }
-
-    /// Says which model has answered and which run a cell shows, where its row leaves that open.
-    pub(super) fn identity_notes(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
-        let mut notes = self.twin_notes(cell, texts);
-        if self.columns[cell.column].differing.contains(&"answered-by") {
-            notes.extend(texts.answered_by.notes(&cell.answered_by));
-        }
-
-        let labels = &self.rows[cell.row].settings;
-        if labels.iter().any(|label| RunSetting::is_repetition(label)) {
-            notes.push(fill(texts.scores.directory, &[&cell.run]));
-        }
-        notes
-    }
 }
 
 impl ScoreColumn {
@@ -432,33 +260,4 @@ impl ScoreColumn {
         let problems = fill(texts.scores.problems, &[&self.problems]);
         [line(name), listed(&problems, &self.settings)]
     }
-
-    /// Returns the notes on the column as a whole.
-    fn notes(&self, texts: &Texts, differing: &str) -> Vec<String> {
-        let words = &texts.scores;
-
-        let mut notes = Vec::new();
-        if let Some(warning) = &self.warning {
-            notes.push(warning.clone());
-        }
-        if let Some(window) = &self.window {
-            notes.push(texts.window_of_run(window, self.problems));
-        }
-        if !differing.is_empty() {
-            notes.push(fill(words.differing, &[&differing]));
-        }
-        if !self.unknown.is_empty() {
-            notes.push(fill(words.unrecorded, &[&settings::listed(&self.unknown)]));
-        }
-        if self.is_undecided {
-            notes.push(words.undecided.to_owned());
-        }
-        notes
-    }
-}
-
-fn departure_notes(cell: &ScoreCell, texts: &Texts) -> Vec<String> {
-    let departures: Vec<ProtocolDeparture> = cell.marked_departures().cloned().collect();
-    let (_, notes) = texts.departures(&departures);
-    notes
 }

@@ -10,7 +10,6 @@ use roundhouse_core::{Coordinator, EventTime, OwnerKind};
 use roundhouse_proto::RunId;
 use roundhouse_proto::diagnostic::Diagnostic;
 use roundhouse_proto::wire::v1;
-use roundhouse_results::model::subject::RunLabel;
 use roundhouse_text::run_id::brief;
 use tonic::Status;
 
@@ -23,7 +22,6 @@ pub(super) fn from_spec(spec: &RunSpec) -> Option<v1::ExperimentPart> {
     // A retry of failed problems shares only the budget.
     let is_part = spec.stage.is_some() || (spec.calls.budget_group.is_some() && spec.parent.is_none());
     is_part.then(|| v1::ExperimentPart {
-        method: cut(RunLabel::from_spec(spec).method()),
         stage: spec.stage.map_or(0, |stage| stage.number as u64),
         baseline: spec.stage.map(|stage| stage.baseline.into()).unwrap_or_default(),
         held: spec.is_held,

@@ -204,6 +204,9 @@ pub(super) fn check(spec: &RunSpec, run: RunId) -> Result<(), WireError> {
 
     let positions = check_problems(&spec.problems)?;
     check_categories(spec)?;
+    if let Some(name) = &spec.given_method {
+        plain_name("given_method", name)?;
+    }
     if let Some(quarantine) = &spec.quarantine {
         check_quarantine(quarantine, positions)?;
     }

@@ -2,7 +2,7 @@
 
 use roundhouse_core::limits::pricing::{BudgetUnit, Money};
 use roundhouse_core::views::status::{
-    IncompleteCause, PauseCause, RunState, RunView, StallReason, WorkerView,
+    IncompleteCause, PauseCause, RunState, RunView, StallReason, TimeLeft, WorkerView,
 };
 use roundhouse_proto::amounts::counted;
 use roundhouse_proto::diagnostic::Diagnostic;
@@ -10,6 +10,7 @@ use roundhouse_proto::names::alternatives;
 use roundhouse_proto::wire::{REASON_MAX_BYTES, v1};
 use roundhouse_proto::{ApiFormat, KeyRefusalCause, Language, Role};
 use roundhouse_results::model::moment;
+use roundhouse_results::model::subject::RunLabel;
 use roundhouse_runtime::access::CredentialRole;
 use roundhouse_runtime::endpoint::{VENDORS, gateway_clause, key_variable};
 use roundhouse_storage::registry::UnreadableRun;
@@ -39,6 +40,10 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         by: pause.by.clone(),
         reason: cut(pause.reason.clone()),
     });
+    let time_left = view.time_left.map(|time| match time {
+        TimeLeft::About { left_ms } => v1::run_status::TimeLeft::LeftMs(left_ms),
+        TimeLeft::Stalled { idle_ms } => v1::run_status::TimeLeft::IdleMs(idle_ms),
+    });
 
     v1::RunStatus {
         run: view.run().into(),
@@ -63,6 +68,7 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         failed_errors_n: view.failed_error_count.into(),
         mean_low_billionths: view.uneven_mean.map(|mean| mean.low_billionths),
         mean_high_billionths: view.uneven_mean.map(|mean| mean.high_billionths),
+        mean_judged_billionths: view.uneven_mean.map_or(0, |mean| mean.judged_billionths),
         generated_n: view.generated_count.into(),
         jobs_ready_n: view.ready_job_count.into(),
         jobs_leased_n: view.leased_job_count.into(),
@@ -74,8 +80,10 @@ pub fn run_to_wire(view: &RunView, dir: &str, url: Option<&CoordinatorUrl>) -> v
         broken_tokens: view.broken.usage.total(),
         cost_may_be_incomplete: view.cost_may_be_incomplete,
         active_ms: view.active_ms,
+        time_left,
         started: moment::to_the_second(view.spec.started),
         model: view.spec.session.model.clone(),
+        method: cut(RunLabel::from_spec(&view.spec).method()),
         endpoint: view.endpoint.clone().unwrap_or_default(),
         data_set: view.spec.data_set.name.clone(),
         generation_slots: view.generation_slots.into(),

@@ -633,6 +633,8 @@ impl From<&RunView> for ProgressCounts {
             tokens: view.usage.total(),
             cost: view.cost,
             in_progress: view.in_progress,
+            uneven_mean: view.uneven_mean,
+            time_left: view.time_left,
         }
     }
 }

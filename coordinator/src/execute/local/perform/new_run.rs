@@ -39,6 +39,7 @@ use crate::execute::local::model::model_check;
 use crate::execute::local::preview;
 use crate::execute::local::run::{LocalRun, variable};
 use crate::execute::local::stored::{directory, file_history, method_file};
+use crate::messages::list::MessageList;
 use crate::messages::note_language;
 use crate::plan::older_releases::wording;
 use crate::plan::reasons;
@@ -51,10 +52,10 @@ use crate::spec::model_servers::ModelServers;
 use crate::spec::test_packages;
 
 /// How a run has stopped.
-pub(super) struct RunExit {
-    pub(super) code: ExitCode,
+pub(crate) struct RunExit {
+    pub(crate) code: ExitCode,
     /// The run's directory, or `None` if the run was only estimated.
-    pub(super) dir: Option<PathBuf>,
+    pub(crate) dir: Option<PathBuf>,
 }
 
 /// A run whose model is known, and whose directory does not exist yet.
@@ -202,6 +203,26 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
         code,
         dir: Some(path),
     })
+}
+
+/// Fails if [`start`] would refuse the run's samples. It leaves their warnings to that function, which can name the run.
+pub(crate) fn check_samples(run: LocalRun<'_>) -> anyhow::Result<()> {
+    let options = &run.request.options;
+    let (inputs, _) = printing(|messages| run.inputs(messages))?;
+    let cache = &run.machine().problem_cache;
+
+    // A download has to show its progress.
+    if printing(|messages| inputs.check_before_download(options, messages))? {
+        printing(|messages| inputs.load_with(options, cache, messages))?;
+    }
+
+    let unshown = &mut MessageList::default();
+    let problems = inputs.load_with(options, cache, unshown)?;
+    let draft = RunDraft::new(options, &inputs, &problems, unshown)?;
+    for language in needed_languages(&draft) {
+        interpreter::toolchain(language)?;
+    }
+    Ok(())
 }
 
 impl<'a> NewRun<'a> {

@@ -11,7 +11,7 @@ use crate::output::pages::progress::LiveProgress;
 use crate::output::pages::runs::ListedRun;
 use crate::output::score_table::comparisons::BriefConclusion;
 use crate::sentences::{Texts, fill};
-use crate::statistics::pass_at::PassAt;
+use crate::statistics::pass_at::ScoreSoFar;
 
 /// The last column of the first page.
 #[derive(Default, Serialize)]
@@ -114,13 +114,14 @@ fn score_so_far(progress: &LiveProgress, texts: &Texts) -> String {
         fill(words.done, &[&progress.done(), &progress.problems]),
     ];
 
-    if let Some(PassAt { rate, .. }) = progress.pass_at() {
+    if let Some(ScoreSoFar { rate, .. }) = progress.score() {
         parts.push(if progress.has_all_verdicts() {
             format!("{rate:.1}%")
         } else {
             format!("{rate:.1}% {}", words.so_far)
         });
     }
+    parts.extend(progress.time_left.map(|time| texts.progress.time_left(time)));
     parts.join("; ")
 }
 

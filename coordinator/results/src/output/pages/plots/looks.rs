@@ -86,7 +86,7 @@ fn colours(all: &[&ScoreSeries]) -> Vec<&'static str> {
 }
 
 /// A plain sum gives consecutive versions different colours. Methods that share a colour still differ in their markers.
-fn colour_of(method: &str) -> &'static str {
+pub(super) fn colour_of(method: &str) -> &'static str {
     if method.is_empty() || is_direct(method) {
         return COLOURS[0];
     }
