@@ -12,6 +12,7 @@ mod fleet;
 mod hostile;
 mod keys;
 mod limits;
+mod live_screens;
 mod llmock;
 mod long_answers;
 mod losses;

@@ -306,6 +306,11 @@ fn count_leads_to_the_failed_test_and_the_rounds() {
         0
     );
 
+    assert_eq!(
+        browser.value("document.querySelector('.round summary .belief').innerText"),
+        "rejected by the method"
+    );
+
     browser.value("document.querySelector('.round summary').click()");
     let first_round = browser.value("document.querySelector('.round').innerText");
     for part in ["Failed", "3 calls", "planner", "Actual Output:\n  -4241"] {

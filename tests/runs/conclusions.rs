@@ -10,7 +10,7 @@ use std::process::Stdio;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::monitoring::page;
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, entries};
 use serde_json::{Value, json};
 
 use super::evaluating::write_rows;
@@ -130,7 +130,33 @@ fn conclusion_is_saved_and_shown_in_either_order() {
     }
 
     for page in viewed(&place, &addresses) {
-        assert!(page.split("<table").next().unwrap().contains(BETTER), "{page}");
+        let (unfolded, _) = page.split_once("<details id=\"computation\"").expect(&page);
+        assert!(!unfolded.contains("<table"), "{page}");
+        for part in [BETTER, "<dd>100.0%", "<dd>0.0%", "<dd>+100.0 points"] {
+            assert_has(unfolded, part);
+        }
+    }
+
+    assert_pages_have_no_console_marks(&place, &method, &baseline);
+}
+
+/// Asserts that commands are shown as code, and that Chinese sentences have Chinese punctuation.
+fn assert_pages_have_no_console_marks(place: &TestDir, method: &str, baseline: &str) {
+    let addresses = [
+        "/?lang=zh".to_owned(),
+        "/scores?lang=zh".to_owned(),
+        format!("/compare?lang=zh&run={method}&run={baseline}"),
+        format!("/run?lang=zh&run={method}"),
+    ];
+    let is_chinese = |sign: char| ('\u{4e00}'..='\u{9fff}').contains(&sign);
+
+    for page in viewed(place, &addresses) {
+        // The text between the tags, without the attributes.
+        for text in page.split('<').filter_map(|part| Some(part.split_once('>')?.1)) {
+            let mut pairs = text.chars().zip(text.chars().skip(1));
+            let has_narrow_mark = pairs.any(|(sign, next)| is_chinese(sign) && ",;:".contains(next));
+            assert!(!has_narrow_mark && !text.contains('`'), "{text}");
+        }
     }
 }
 

@@ -380,3 +380,22 @@ fn skipped_tests_make_the_accuracy_a_lower_bound() {
     let mut cells = rows.next().unwrap().zip(rows.next().unwrap());
     assert!(cells.any(|cell| cell == ("skipped_tests", "2")), "{table}");
 }
+
+#[test]
+fn only_a_signal_of_the_program_is_shown() {
+    let place = TestDir::new();
+    let problems = [contest_task("flood", "", "1"), contest_task("crash", "", "1")];
+    let samples = [
+        json!({"task_id": "flood", "solution": "while True:\n    print(2, flush=True)"}),
+        json!({"task_id": "crash", "solution": "import os\nos.abort()"}),
+    ];
+    run(&place, &problems, &samples);
+
+    let shown = |problem: &str| {
+        let ran = place.coordinator(&["show", place.run_dir().to_str().unwrap(), problem]);
+        assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+        ran.stdout
+    };
+    assert!(!shown("flood").contains("signal"), "{}", shown("flood"));
+    assert_has(&shown("crash"), "signal 6");
+}

@@ -271,6 +271,16 @@ fn bare_function_is_tested_and_judged() {
 }
 
 #[test]
+fn empty_list_of_tests_is_not_blamed_on_the_problem() {
+    let source = "def solve(problem):\n    answer = problem.ask('a')\n    problem.run_tests(answer, [])\n    return answer\n";
+
+    let ran = run_function(&place_with_function(1, source), &answering(RIGHT), "", 0);
+
+    assert!(ran.stderr.contains("an empty list of tests"), "{}", ran.stderr);
+    assert!(!ran.stderr.contains("no public tests"), "{}", ran.stderr);
+}
+
+#[test]
 fn only_a_clean_exit_gets_a_verdict() {
     let place = place_with(
         "import subprocess, time\n\

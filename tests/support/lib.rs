@@ -2,6 +2,7 @@
 
 pub mod browser;
 pub mod contest;
+pub mod emulator;
 pub mod encodings;
 pub mod fleet;
 pub mod fuzz;

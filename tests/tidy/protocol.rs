@@ -6,7 +6,7 @@ use roundhouse_proto::protocol::PROTOCOL;
 use roundhouse_proto::{Digest, ExtractionVersion};
 use roundhouse_tests::{entries, workspace};
 
-/// Each protocol number with the [`digest_of_contract`] that it stands for. Add lines, and never change one.
+/// Each protocol number with the [`digest_of_contract`] that it stands for. Never change the line of a release.
 const PROTOCOLS: [(u64, &str); 2] = [
     (
         6,

@@ -301,48 +301,26 @@ fn one_hint_names_rounds_that_were_not_reported() {
             "{report}"
         );
 
-        ran.stderr
-            .lines()
-            .filter(|line| line.contains("report_round"))
-            .count()
+        let hints = ran.stderr.lines().filter(|line| line.contains("report_round"));
+        (hints.count(), report.contains("never revised a program"))
     };
 
-    assert_eq!(hints("problem.ask('b')", "--evaluate-rounds"), 1);
-    assert_eq!(
-        hints(
-            "problem.ask('b'); problem.report_round(answer, True)",
-            "--evaluate-rounds"
-        ),
-        1
-    );
-    assert_eq!(
-        hints(
-            "problem.report_round(answer); problem.ask('b')",
-            "--evaluate-rounds"
-        ),
-        0
-    );
-    assert_eq!(
-        hints(
+    for (steps, expected) in [
+        ("problem.ask('b')", (1, false)),
+        ("problem.ask('b'); problem.report_round(answer, True)", (0, true)),
+        (
             "problem.ask('b'); problem.report_round(answer, False); return None",
-            "--evaluate-rounds"
+            (0, true),
         ),
-        1
-    );
-    assert_eq!(
-        hints(
+        (
             "problem.ask('b'); problem.report_round(answer + ' # tidied', True)",
-            "--evaluate-rounds"
+            (0, true),
         ),
-        1
-    );
-    assert_eq!(
-        hints(
-            "problem.ask('b'); problem.report_round('print(0)')",
-            "--evaluate-rounds"
-        ),
-        0
-    );
-    assert_eq!(hints("pass", "--evaluate-rounds"), 0);
-    assert_eq!(hints("problem.ask('b')", ""), 0);
+        ("problem.report_round(answer); problem.ask('b')", (0, false)),
+        ("problem.ask('b'); problem.report_round('print(0)')", (0, false)),
+        ("pass", (0, false)),
+    ] {
+        assert_eq!(hints(steps, "--evaluate-rounds"), expected, "{steps}");
+    }
+    assert_eq!(hints("problem.ask('b')", ""), (0, false));
 }
