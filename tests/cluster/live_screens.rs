@@ -72,7 +72,7 @@ fn every_view_of_a_cluster_has_the_estimate_and_the_method() {
 
     for (lang, width, estimate) in SCREENS {
         let open = |command: &str| {
-            let words = format!("{command} --lang {lang} --coordinator {}", fleet.address());
+            let words = format!("{command} --lang {lang} --coordinator http://{}", fleet.address());
             EmulatedTerminal::start(&fleet.place, width, &words)
         };
         may_finish.store(false, Ordering::SeqCst);

@@ -80,6 +80,6 @@ fn values_are_listed_and_a_mistyped_one_is_refused() {
     assert_has(&shown.stdout, "easy (2), medium (1), hard (2)");
 
     let refused = output_of(&place, &format!("{EVALUATE} --difficulty easy,hrad"), 2);
-    assert_has(&refused.stderr, "the difficulties are easy, medium, hard");
+    assert_has(&refused.stderr, "the difficulties are `easy`, `medium`, `hard`");
     assert!(roundhouse_tests::runs(&place.path().join("baseline_outputs")).is_empty());
 }

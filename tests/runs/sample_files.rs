@@ -3,6 +3,7 @@
 use std::fs;
 
 use roundhouse_tests::fleet::Fleet;
+use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::{ProcessOutput, TestDir, assert_has, entries, runs};
 use serde_json::{Value, json};
 
@@ -126,4 +127,27 @@ fn nothing_is_judged_unless_all_files_are_usable() {
         assert_has(&refused.stderr, message);
     }
     assert!(runs(&place.path().join("baseline_outputs")).is_empty());
+}
+
+#[test]
+fn published_summary_keeps_the_name_of_its_method() {
+    let place = TestDir::new();
+    write_rows(&place, "problems.jsonl", &[contest_task("p", "", "1")]);
+    let server = ModelServer::in_sequence([ScriptedResponse::text("```python\nprint(1)\n```")]);
+    let run = "run --problems problems.jsonl --model m --method chain-of-thought --base-url";
+    output_of(&place, &format!("{run} {}", server.url()), 0);
+    let published = place.path().join("published");
+    fs::create_dir(&published).unwrap();
+    fs::copy(
+        place.run_dir().join("summary.json"),
+        published.join("summary.json"),
+    )
+    .unwrap();
+
+    output_of(&place, &format!("{EVALUATE} published --output-dir again"), 0);
+
+    assert_has(
+        &output_of(&place, "compare --table again", 0).stdout,
+        "m      chain-of-thought ",
+    );
 }

@@ -89,7 +89,12 @@ impl EmulatedTerminal {
 }
 
 impl Drop for EmulatedTerminal {
+    #[expect(clippy::print_stderr, reason = "the screen explains a failed test")]
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("the terminal shows:\n{}", self.text());
+        }
+
         // Both fail only if the command has ended.
         let _ = self.command.kill();
         let _ = self.command.wait();

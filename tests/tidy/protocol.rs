@@ -14,7 +14,7 @@ const PROTOCOLS: [(u64, &str); 2] = [
     ),
     (
         7,
-        "910a3f0c2a834c9d7c8eba00ab490afcc71ccf72b5851ee62f8c374d86f10a62",
+        "6da19e9858794df3267f93570e12d3b00a564815466de2365c3672304a9778f8",
     ),
 ];
 

@@ -481,10 +481,10 @@ mod tests {
             .map(|status| status.try_into().unwrap())
             .collect();
         let wanted = "\
-RUN       STATE       PRIORITY  DONE  PASS@1  ERRORS  MODEL          DATA SET      OWNER    DIRECTORY
-1b4e28ba  active      0         2/4   50.00%  0       deepseek-chat  CodeContests  an [2Ja  baseline_outputs/run_20260209_153045
-abcdef01  incomplete  0         4/4   -       1       reference      CodeContests  -        baseline_outputs/a/run_20260208_000000
-00000000  pausing     -7        0/4   -       0       deepseek-chat  CodeContests  -        baseline_outputs/run_20260209_153045
+RUN       STATE       PRIORITY  DONE  PASS@1  ERRORS  MODEL          METHOD  DATA SET      OWNER    DIRECTORY
+1b4e28ba  active      0         2/4   50.00%  0       deepseek-chat  -       CodeContests  an [2Ja  baseline_outputs/run_20260209_153045
+abcdef01  incomplete  0         4/4   -       1       reference      -       CodeContests  -        baseline_outputs/a/run_20260208_000000
+00000000  pausing     -7        0/4   -       0       deepseek-chat  -       CodeContests  -        baseline_outputs/run_20260209_153045
 
 workers: 2 joined, 1 lost; generation 5/8 slots busy, evaluation 1/2 slots busy
 warning: run 1b4e28ba is blocked: no evaluation worker has joined [2J

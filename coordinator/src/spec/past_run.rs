@@ -9,11 +9,13 @@ use std::path::Path;
 
 use roundhouse_proto::ExtractionVersion;
 use roundhouse_proto::run::benchmark::ComparatorOrigin;
+use roundhouse_proto::wire::NAME_MAX_BYTES;
 use roundhouse_results::analysis::recorded_rules::{FinalPrograms, RecordedRules};
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::summary::SummaryDocument;
 use roundhouse_storage::data_dir::state_dir_of;
 use roundhouse_storage::single_run;
+use roundhouse_text::line::one_line;
 
 use super::kept_flags;
 use crate::messages::list::MessageList;
@@ -62,8 +64,10 @@ pub fn complete(
     }
 
     options.model.get_or_insert_with(|| run.model.clone());
-    if options.given_method.is_none() {
-        options.given_method.clone_from(&run.given_method);
+    // The sessions of a run bring its method with them.
+    let lacks_method = !samples.keeps_sessions || run.final_programs == FinalPrograms::Given;
+    if lacks_method && options.given_method.is_none() {
+        options.given_method = run.method.as_deref().map(as_name);
     }
 
     if run.evaluate_rounds && !samples.keeps_sessions {
@@ -76,6 +80,13 @@ pub fn complete(
         samples.former_comparator = run.comparator.parse().ok();
     }
     Ok(())
+}
+
+/// Shortens a method with long arguments to a name that a coordinator accepts.
+fn as_name(method: &str) -> String {
+    let mut name = one_line(method, NAME_MAX_BYTES);
+    name.truncate(name.floor_char_boundary(NAME_MAX_BYTES));
+    name
 }
 
 /// Reads a local run's specification, which exists from its start, or else the summary.

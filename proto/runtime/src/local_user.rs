@@ -19,8 +19,11 @@ use tokio::sync::Mutex;
 /// an entry if another socket closes between two of them.
 const READS_MAX: usize = 3;
 
-/// The newest reading of the table. Connections that arrive together share the next one.
-static TABLE: Mutex<Option<SocketTable>> = Mutex::const_new(None);
+/// Each reading walks through all buckets of the kernel's table, so that of IPv6 is read only if that of IPv4 has no user.
+static TABLES: [SharedTable; 2] = [
+    SharedTable::new(procfs::net::tcp),
+    SharedTable::new(procfs::net::tcp6),
+];
 
 /// The numeric id of a user of this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,13 +87,21 @@ impl ConnectionEnds {
 
         for _ in 0..READS_MAX {
             let asked_at = Instant::now();
-            let mut table = TABLE.lock().await;
-            if table.as_ref().is_none_or(|table| table.begun <= asked_at) {
-                *table = tokio::task::spawn_blocking(SocketTable::read).await.ok();
-            }
+            let mut is_listed = false;
+            for table in &TABLES {
+                let mut newest = table.newest.lock().await;
+                if newest.as_ref().is_none_or(|reading| reading.begun <= asked_at) {
+                    let read = || SocketTable::read(table.list);
+                    *newest = tokio::task::spawn_blocking(read).await.ok();
+                }
 
-            if let Some(holder) = table.as_ref()?.holders.get(&peer_socket) {
-                return *holder;
+                match newest.as_ref()?.holders.get(&peer_socket) {
+                    Some(Some(user)) => return Some(*user),
+                    holder => is_listed |= holder.is_some(),
+                }
+            }
+            if is_listed {
+                break;
             }
         }
         None
@@ -110,7 +121,24 @@ pub fn with_sharing_hints(refusal: Diagnostic) -> Diagnostic {
         )
 }
 
-/// The TCP sockets of this network namespace.
+type SocketLister = fn() -> procfs::ProcResult<Vec<TcpNetEntry>>;
+
+/// The table of one address family. Connections that arrive together share its next reading.
+struct SharedTable {
+    list: SocketLister,
+    newest: Mutex<Option<SocketTable>>,
+}
+
+impl SharedTable {
+    const fn new(list: SocketLister) -> Self {
+        Self {
+            list,
+            newest: Mutex::const_new(None),
+        }
+    }
+}
+
+/// The TCP sockets of one address family in this network namespace.
 struct SocketTable {
     /// When the reading began. Only connections that are older can be looked up, since ports are reused.
     begun: Instant,
@@ -118,11 +146,10 @@ struct SocketTable {
 }
 
 impl SocketTable {
-    fn read() -> Self {
+    fn read(list: SocketLister) -> Self {
         let begun = Instant::now();
-        // A kernel without IPv6 lacks the second table.
-        let tables = [procfs::net::tcp(), procfs::net::tcp6()];
-        let entries = tables.into_iter().flatten().flatten();
+        // A kernel without IPv6 lacks that table.
+        let entries = list().unwrap_or_default();
         let unmapped = unmapped_user();
 
         let mut holders = HashMap::new();

@@ -125,7 +125,7 @@ fn each_program_has_both_verdicts() {
     let table = format!("compare --table --cells official {}", run_dir(&place));
     assert_contains(&run_coordinator(&place, 0, &table).stdout, "40.0");
     run_coordinator(&place, 0, &format!("report {} --html", run_dir(&place)));
-    assert_contains(&file(&place, "REPORT.html"), "官方评测, 可与已发表的得分比较");
+    assert_contains(&file(&place, "REPORT.html"), "官方评测，可与已发表的得分比较");
 }
 
 #[test]

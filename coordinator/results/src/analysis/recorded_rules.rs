@@ -8,6 +8,7 @@ use roundhouse_proto::{
 use roundhouse_text::limits::{MemoryLimit, TimeLimit};
 
 use crate::model::provenance::{ProgramOrigin, Provenance};
+use crate::model::subject::{method_label, method_name};
 use crate::model::summary::SummaryDocument;
 
 /// A run's rules, whether they came from its flags or from its benchmark. What an older release did not record is
@@ -16,7 +17,8 @@ use crate::model::summary::SummaryDocument;
 #[expect(missing_docs, reason = "most fields are described by their flags")]
 pub struct RecordedRules {
     pub model: String,
-    pub given_method: Option<String>,
+    /// The method with its version and its arguments, or `None` for given programs whose method has no name.
+    pub method: Option<String>,
     pub data_set: DataSet,
     /// `None` if the run had no protocol.
     pub departures: Option<Vec<ProtocolDeparture>>,
@@ -83,8 +85,8 @@ impl RecordedRules {
         tests.dedup();
 
         Some(Self {
+            method: method_label(&run).or_else(|| method_name(&run)),
             model: run.model,
-            given_method: run.given_method,
             data_set: run.data_set?,
             departures,
             language: run.language.parse().unwrap_or(Language::Python3),

@@ -31,12 +31,7 @@ impl RunSubject {
     /// Reads the names from a run's statistics, if it has any yet.
     pub(crate) fn from_summary(summary: Option<&SummaryDocument>) -> Self {
         let method = match summary.and_then(|summary| summary.provenance.as_ref()) {
-            Some(Provenance {
-                given_method: Some(name),
-                ..
-            }) => Some(name.clone()),
-            Some(provenance) if provenance.origin() == ProgramOrigin::Given => None,
-            Some(provenance) => Some(provenance.method.clone()),
+            Some(provenance) => method_name(provenance),
             None => Some(String::new()),
         };
         let data_set = summary.and_then(SummaryDocument::data_set);
@@ -65,6 +60,12 @@ impl RunSubject {
         known.retain(|name| !name.is_empty());
         (!known.is_empty()).then(|| known.join(" · "))
     }
+}
+
+/// Returns `None` for given programs whose method has no name.
+pub(crate) fn method_name(run: &Provenance) -> Option<String> {
+    let own = || (run.origin() != ProgramOrigin::Given).then(|| run.method.clone());
+    run.given_method.clone().or_else(own)
 }
 
 /// Returns the name of a run's benchmark, such as `livecodebench:v6`. If the problems are not the benchmark's own
@@ -152,7 +153,7 @@ impl fmt::Display for RunLabel {
     }
 }
 
-fn method_label(run: &Provenance) -> Option<String> {
+pub(crate) fn method_label(run: &Provenance) -> Option<String> {
     let label = full_name(
         &run.method,
         run.method_version,

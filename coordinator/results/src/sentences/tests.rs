@@ -124,7 +124,8 @@ fn english_table_mirrors_chinese_table() {
         assert!(!en.is_empty() && !en.contains(is_chinese), "{name}: {en}");
         // A message that contains no Chinese needs no translation.
         assert_eq!(zh != en, zh.contains(is_chinese), "{name}: {en}");
-        assert_eq!(beginning(zh), beginning(en), "{name}");
+        let is_punctuation = beginning(en) == en;
+        assert!(is_punctuation || beginning(zh) == beginning(en), "{name}");
     }
     for (texts, name) in [(&ZH, "评估耗时"), (&EN, "Evaluation time")] {
         for sentence in [

@@ -4,6 +4,9 @@
 
 use minijinja::HtmlEscape;
 
+/// How far each full-width form is from its ASCII character in Unicode.
+const FULL_WIDTH_OFFSET: u32 = 0xfee0;
+
 /// Escapes a sentence, and turns the text between each pair of backticks into code.
 pub(super) fn html(text: &str) -> String {
     let text = punctuated(text);
@@ -44,32 +47,32 @@ pub(super) fn punctuated(text: &str) -> String {
             .next_back()
             .is_none_or(|last| !last.is_ascii_graphic());
 
-        let wide = match sign {
+        let is_widened = match sign {
             _ if literal_end.is_some() => {
                 literal_end = literal_end.filter(|end| *end != sign);
-                None
+                false
             }
             '`' | '[' => {
                 literal_end = Some(if sign == '[' { ']' } else { sign });
-                None
+                false
             }
             '(' => {
                 brackets.push(begins_word);
-                begins_word.then_some('（')
+                begins_word
             }
-            ')' => (brackets.pop() == Some(true)).then_some('）'),
-            ',' if ends_word => Some('，'),
-            ';' if ends_word => Some('；'),
-            ':' if ends_word => Some('：'),
-            _ => None,
+            ')' => brackets.pop() == Some(true),
+            ',' | ';' | ':' => ends_word,
+            _ => false,
         };
 
-        // A full-width mark has its own space.
-        if wide.is_some() {
+        if is_widened {
+            // A full-width mark has its own space.
             result.truncate(result.trim_end_matches(' ').len());
             rest.next_if_eq(&' ');
+            result.extend(char::from_u32(u32::from(sign) + FULL_WIDTH_OFFSET));
+        } else {
+            result.push(sign);
         }
-        result.push(wide.unwrap_or(sign));
     }
     result
 }

@@ -567,7 +567,7 @@ fn pages_say_what_was_measured() {
         report::html(ReportLanguage::En, &run, &[], &statement).unwrap(),
     ] {
         for part in [
-            "<h1>m · B (b.jsonl)",
+            "<h1>m · direct · B (b.jsonl)",
             "<dt>pass@2</dt><dd>50.0%",
             "<dt>Score plus</dt><dd>25.0%",
             "<dt>Samples per problem</dt><dd>2</dd>",

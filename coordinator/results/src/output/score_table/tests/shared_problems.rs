@@ -34,11 +34,11 @@ fn uneven_runs() -> Vec<FoundRun> {
 #[test]
 fn shared_problems_decide_the_best_score() {
     let expected = "\
-Model  Method  bench                   bench
-               3 shared problems       each run's own problems
-a      direct   66.7 [20.8, 93.9] =    75.0 of 4
-b      direct   33.3 [6.1, 79.2] =     25.0 of 4
-c      direct  100.0 [43.9, 100.0] *   50.0 of 6
+Model  Method  bench                  bench
+               3 shared problems      each run's own problems
+a      direct   66.7 [20.8, 93.9] =    75.0 [30.1, 95.4] of 4
+b      direct   33.3 [6.1, 79.2] =     25.0 [4.6, 69.9] of 4
+c      direct  100.0 [43.9, 100.0] *   50.0 [18.8, 81.2] of 6
 ";
     let text = ScoreTable::from_runs(&uneven_runs()).text(En);
 
