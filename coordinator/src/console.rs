@@ -61,6 +61,26 @@ pub enum ConcurrencyMode {
     Sequential,
 }
 
+/// The method in the title of a run's output.
+#[derive(Clone, Copy)]
+pub enum TitleMethod<'a> {
+    /// The run generates its programs with these settings.
+    Own(&'a SessionSettings),
+    /// The run judges existing programs, whose method may have a name.
+    Given(Option<&'a str>),
+}
+
+impl<'a> TitleMethod<'a> {
+    /// Returns the method of a run.
+    pub fn from_spec(spec: &'a RunSpec) -> Self {
+        if spec.only_judges() {
+            Self::Given(spec.given_method.as_deref())
+        } else {
+            Self::Own(&spec.session)
+        }
+    }
+}
+
 /// Prints the sections of a run's output.
 pub struct RunConsole<W: Write> {
     /// The output stream, or `None` after a write has failed.
@@ -118,18 +138,17 @@ impl<W: Write> RunConsole<W> {
         Ok(())
     }
 
-    /// Prints the title and the start of step 1 (loading the problems). `session` is `None` when judging existing
-    /// programs.
-    pub fn header(&mut self, data_set: &str, session: Option<&SessionSettings>) {
+    /// Prints the title and the start of step 1 (loading the problems).
+    pub fn header(&mut self, data_set: &str, method: TitleMethod<'_>) {
         let data_set = one_line(data_set, NAME_CHARS_MAX);
-        let method = match session {
+        let method = match method {
             // Use the name of the method's original implementation, because other programs search the output for that
             // name.
-            Some(session) if session.method == GenerationMethod::SelfCollaboration => {
+            TitleMethod::Own(session) if session.method == GenerationMethod::SelfCollaboration => {
                 "Self-collaboration-Code-Generation"
             }
-            Some(session) => session.method_name(),
-            None => self.texts.existing_programs,
+            TitleMethod::Own(session) => session.method_name(),
+            TitleMethod::Given(name) => name.unwrap_or(self.texts.existing_programs),
         };
 
         self.rule();
@@ -537,8 +556,8 @@ impl<W: Write> RunConsole<W> {
 }
 
 /// Prints the lines with which the output of a fleet's run begins. `session` is `None` if the run judges given programs.
-pub(crate) fn print_header(lang: ReportLanguage, data_set: &str, session: Option<&SessionSettings>) {
-    RunConsole::new(io::stdout(), Texts::for_language(lang)).header(data_set, session);
+pub(crate) fn print_header(lang: ReportLanguage, data_set: &str, method: TitleMethod<'_>) {
+    RunConsole::new(io::stdout(), Texts::for_language(lang)).header(data_set, method);
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ fn uncopied_samples_are_mentioned_only_if_present() {
 
 /// Prints the complete output of the sample run.
 fn print_sample(console: &mut RunConsole<&mut Vec<u8>>) {
-    console.header("CodeContests", Some(&SessionSettings::for_model("m")));
+    console.header("CodeContests", TitleMethod::Own(&SessionSettings::for_model("m")));
     console.loaded(100, RUN_DIR);
     console.config(ConcurrencyMode::Parallel, 4, 8);
     console.subject(&Fixture::empty().run.spec);
@@ -171,14 +171,21 @@ fn title_includes_data_set_and_method() {
         method: GenerationMethod::Direct,
         ..SessionSettings::for_model("m")
     };
-    let titled = |session| {
+    let titled = |method| {
         let text = printed_in(ReportLanguage::En, |console| {
-            console.header("HumanEval+", session);
+            console.header("HumanEval+", method);
         });
         text.lines().nth(1).unwrap().to_owned()
     };
-    assert_eq!(titled(Some(&direct)), "HumanEval+ Baseline - direct");
-    assert_eq!(titled(None), "HumanEval+ Baseline - existing programs");
+    assert_eq!(titled(TitleMethod::Own(&direct)), "HumanEval+ Baseline - direct");
+    assert_eq!(
+        titled(TitleMethod::Given(Some("plan"))),
+        "HumanEval+ Baseline - plan"
+    );
+    assert_eq!(
+        titled(TitleMethod::Given(None)),
+        "HumanEval+ Baseline - existing programs"
+    );
 }
 
 #[test]
@@ -322,11 +329,11 @@ fn log_continues_after_stdout_closes() {
     let run = Fixture::sample().run;
     let dir = tempfile::tempdir().unwrap();
     let all = printed(|console| {
-        console.header("CodeContests", Some(&SessionSettings::for_model("m")));
+        console.header("CodeContests", TitleMethod::Own(&SessionSettings::for_model("m")));
         print_results(console, &run);
     });
     let mut console = RunConsole::new(ClosingPipe(300), &ZH);
-    console.header("CodeContests", Some(&SessionSettings::for_model("m")));
+    console.header("CodeContests", TitleMethod::Own(&SessionSettings::for_model("m")));
     console.copy_to(dir.path()).unwrap();
     print_results(&mut console, &run);
     assert_eq!(fs::read_to_string(dir.path().join(LOG_FILE)).unwrap(), all);

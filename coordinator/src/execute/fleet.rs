@@ -33,9 +33,9 @@ use crate::client::CoordinatorConnection;
 use crate::client::stored_runs::SubmitOutput;
 use crate::console::language;
 use crate::console::messages::{note, notice, print_repeats, suggestion};
-use crate::console::print_header;
 use crate::console::table::{print, print_json_or};
 use crate::console::verbosity;
+use crate::console::{TitleMethod, print_header};
 use crate::data::problem_cache::ProblemCache;
 use crate::plan::Action;
 use crate::request::{FleetOutput, FleetRequest, Reuse, RunPurpose};
@@ -130,7 +130,7 @@ async fn judge_sample_files(mut submitter: Submitter<'_>, mut plan: FleetPlan) -
     for (index, run) in plan.runs.iter().enumerate() {
         let spec = &run.setup.built.spec;
         verbosity::turn_to_run(Some((index + 1, plan.runs.len())));
-        print_header(spec.lang, spec.data_set.title(), None);
+        print_header(spec.lang, spec.data_set.title(), TitleMethod::from_spec(spec));
 
         tally.add(index, follower.follow_and_download(spec).await?.code);
         if tally.is_interrupted() {

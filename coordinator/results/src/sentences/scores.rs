@@ -13,7 +13,7 @@ words! {
         problems "{} 题" "{} problem{s}",
         shared_problems "{} 道共同的题" "{} shared problem{s}",
         own_problems "各自的全部题目" "each run's own problems",
-        of_problems "({} 题)" "of {}",
+        of_problems "共 {} 题" "of {}",
         few_problems "未计入题目不到最大运行一半的运行：{}" "left out, because they have under half the problems of the largest run: {}",
         same_row "未计入这些运行，因为同一行中另一次运行的题目不比它们少：{}" "left out, because another run of their row has at least as many problems: {}",
         clear_lead "绿色表示显著高于本列的其他所有得分。" "Green marks a score that is significantly above all others of its column.",

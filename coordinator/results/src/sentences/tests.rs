@@ -124,8 +124,10 @@ fn english_table_mirrors_chinese_table() {
         assert!(!en.is_empty() && !en.contains(is_chinese), "{name}: {en}");
         // A message that contains no Chinese needs no translation.
         assert_eq!(zh != en, zh.contains(is_chinese), "{name}: {en}");
-        let is_punctuation = beginning(en) == en;
-        assert!(is_punctuation || beginning(zh) == beginning(en), "{name}");
+        // A full-width mark counts as Chinese, and may stand for a narrow one with its space.
+        let marks = beginning(en).strip_prefix(beginning(zh)).expect(name);
+        let has_wide_mark = zh[beginning(zh).len()..].starts_with(['，', '；', '：', '（']);
+        assert!(marks.is_empty() || has_wide_mark, "{name}");
     }
     for (texts, name) in [(&ZH, "评估耗时"), (&EN, "Evaluation time")] {
         for sentence in [

@@ -31,7 +31,7 @@ use crate::client::seen::SeenWorkerState;
 use crate::client::stored_runs::SubmitOutput;
 use crate::client::{CoordinatorConnection, wait_for};
 use crate::console::messages::printing;
-use crate::console::print_header;
+use crate::console::{TitleMethod, print_header};
 use crate::data::problem_cache::ProblemCache;
 use crate::execute::planned::{CommandPlan, PlannedRun, estimate, plan_with_baselines};
 use crate::execute::unused::{RunFacts, UnusedFlags, Way};
@@ -289,10 +289,11 @@ impl<'a> RunPreparer<'a> {
                 .is_none()
                 .then(|| inputs.choices(&run.options, &problems));
             messages.flush();
+            let given = TitleMethod::Given(run.options.given_method.as_deref());
             print_header(
                 run.options.lang.unwrap_or_default(),
                 problems.title(),
-                session.as_ref(),
+                session.as_ref().map_or(given, TitleMethod::Own),
             );
         }
 

@@ -22,7 +22,7 @@ use super::plan::PlannedFleetRun;
 use crate::client::CoordinatorConnection;
 use crate::client::run_files::fetch_file;
 use crate::console::messages::routine;
-use crate::console::print_header;
+use crate::console::{TitleMethod, print_header};
 use crate::plan::Action;
 use crate::request::{FleetRequest, RunPurpose};
 
@@ -105,5 +105,5 @@ pub(super) fn introduce(run: &PlannedFleetRun) {
     }
 
     let spec = &run.setup.built.spec;
-    print_header(spec.lang, spec.data_set.title(), Some(&spec.session));
+    print_header(spec.lang, spec.data_set.title(), TitleMethod::Own(&spec.session));
 }

@@ -28,10 +28,10 @@ use roundhouse_storage::data_dir::{STATE_DIR, write_state_link};
 use roundhouse_storage::single_run;
 
 use super::foreground::{ForegroundRun, WorkerSetup, print_loaded};
-use crate::console::RunConsole;
 use crate::console::exit_code::{INCOMPLETE, WithHint as _, usage};
 use crate::console::key_hints;
 use crate::console::messages::{self, note, note_outside_experiments, notice, printing, suggestion};
+use crate::console::{RunConsole, TitleMethod};
 use crate::execute::local::answers::sources::RunSources;
 use crate::execute::local::answers::{earlier_replies, source_run};
 use crate::execute::local::host::{deferred, interpreter, observed, proof, references};
@@ -116,7 +116,11 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
     );
     if !run.is_dry() {
         new.check_environment(installation, &problems)?;
-        console.header(problems.title(), problems.given.is_none().then_some(&session));
+        let method = match problems.given {
+            Some(_) => TitleMethod::Given(options.given_method.as_deref()),
+            None => TitleMethod::Own(&session),
+        };
+        console.header(problems.title(), method);
     }
 
     let started = stamp();

@@ -30,7 +30,7 @@ use super::trace_follower::TraceFollower;
 use crate::console::exit_code::{WithHint as _, nothing_to_do, usage};
 use crate::console::key_hints;
 use crate::console::messages::{self, hint, note, printing, warning};
-use crate::console::{RunConsole, backlog, warnings};
+use crate::console::{RunConsole, TitleMethod, backlog, warnings};
 use crate::execute::local::host::{deferred, interpreter, observed, proof};
 use crate::execute::local::model::{model_check, served};
 use crate::execute::local::run::{LocalRun, variable};
@@ -111,10 +111,7 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
     }
 
     let mut console = RunConsole::new(std::io::stdout(), texts);
-    console.header(
-        spec.data_set.title(),
-        (!spec.only_judges()).then_some(&spec.session),
-    );
+    console.header(spec.data_set.title(), TitleMethod::from_spec(&spec));
     printing(|messages| announcement::announce(&spec.data_set, messages));
     print_loaded(&mut console, &spec, &run_dir)?;
 

@@ -11,10 +11,10 @@ use crate::statistics::pass_at::PassAt;
 const RUNS_MAX: usize = 20;
 /// The maximum number of difficulties in a plot.
 const PANELS_MAX: usize = 12;
-/// The most width that the names get. A longer name stands above its bars.
-const NAMES_WIDTH_MAX: f64 = 200.0;
+/// The most width that the names get. If one is longer, each stands above its bars.
+const NAMES_WIDTH_MAX: f64 = 220.0;
 /// The least width of a panel.
-const PANEL_WIDTH_MIN: f64 = 76.0;
+const PANEL_WIDTH_MIN: f64 = 70.0;
 /// The part of a panel that has the numbers, and the gap after them.
 const NUMBERS_WIDTH: f64 = 34.0;
 const GAP: f64 = 4.0;
@@ -67,9 +67,9 @@ fn draw(
     let mut plot = Plot::new(title, panels.iter().flat_map(|panel| panel.descriptions(runs)));
 
     let widths = runs.iter().map(|run| text_width(&run.name) + GAP);
-    let left = widths
-        .filter(|width| *width <= NAMES_WIDTH_MAX)
-        .fold(0.0, f64::max);
+    let widest_name = widths.fold(0.0, f64::max);
+    let are_names_beside = widest_name <= NAMES_WIDTH_MAX;
+    let left = if are_names_beside { widest_name } else { 0.0 };
     let widest_heading = panels
         .iter()
         .map(|panel| text_width(&panel.heading) + GAP)
@@ -91,7 +91,7 @@ fn draw(
         }
 
         for (index, run) in runs.iter().enumerate() {
-            if text_width(&run.name) + GAP <= left {
+            if are_names_beside {
                 plot.text((0.0, plot.height + 12.0), "start", &run.name);
             } else {
                 plot.paragraph(0.0, &run.name);
