@@ -71,7 +71,7 @@ words! {
         sample_cost "每个样本的成本" "Cost of one sample",
         at_equal_cost "与相同成本的重试相比" "Against retrying",
         retrying_with "{}，k = {}" "{}, k = {}",
-        cost_of_problem "{} 每题" "{} a problem",
+        cost_of_problem "{} / 题" "{} / problem",
         difference_in_points "{} 个百分点" "{} points",
         how_computed "计算方法与下一步" "How this was computed, and what to do next",
         in_progress "进行中的运行" "In progress",

@@ -60,7 +60,8 @@ pub(super) fn punctuated(text: &str) -> String {
                 brackets.push(begins_word);
                 begins_word
             }
-            ')' => brackets.pop() == Some(true),
+            // A link may stand between a bracket and its partner.
+            ')' => brackets.pop().unwrap_or(true),
             ',' | ';' | ':' => ends_word,
             _ => false,
         };
@@ -107,6 +108,7 @@ mod tests {
                 "差异 [+1.0, +2.0]，运行 `a, b: (c)`",
             ),
             ("调用 mine.py:solve(x) 于 10:30", "调用 mine.py:solve(x) 于 10:30"),
+            (" 个, 共 12 个):", " 个，共 12 个）："),
             ("hint: a, b (c)", "hint: a, b (c)"),
         ] {
             assert_eq!(punctuated(text), expected);

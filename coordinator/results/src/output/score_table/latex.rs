@@ -133,7 +133,7 @@ impl ScoreTable {
             let [_, details] = column.heading(&EN);
             [self.title_of(column), details]
         };
-        notes.extend(self.notes_by_benchmark(heading, |index| self.short_notes_of(index)));
+        notes.extend(self.notes_by_benchmark(&EN, heading, |index| self.short_notes_of(index)));
         notes.extend(self.wording_note(&EN, |column| self.title_of(column)));
         notes
     }

@@ -100,6 +100,7 @@ impl ScoreTable {
         }
 
         notes.extend(self.notes_by_benchmark(
+            texts,
             |column| column.heading(texts),
             |index| {
                 let column = &self.columns[index];
@@ -133,6 +134,7 @@ impl ScoreTable {
         let texts = Texts::for_language(lang);
 
         let mut notes = self.notes_by_benchmark(
+            texts,
             |column| column.heading(texts),
             |index| self.cell_notes(index, texts, |cell| departure_notes(cell, texts)),
         );
@@ -145,6 +147,7 @@ impl ScoreTable {
     /// that applies to every run of a benchmark appears once.
     pub(super) fn notes_by_benchmark(
         &self,
+        texts: &Texts,
         heading: impl Fn(&ScoreColumn) -> [String; 2],
         of_column: impl Fn(usize) -> Vec<ColumnNote>,
     ) -> Vec<String> {
@@ -167,11 +170,24 @@ impl ScoreTable {
                 }
                 if !note.rows.is_empty() {
                     subject.push(note.rows.join("; "));
+                } else if !is_everywhere {
+                    subject.extend(self.only_row_of_joined(column, texts));
                 }
                 lines.push(format!("{}: {}", subject.join(", "), note.text));
             }
         }
         lines
+    }
+
+    /// Names the only run of a column that a shared one joins, because that column may have no heading of its own.
+    fn only_row_of_joined(&self, column: usize, texts: &Texts) -> Option<String> {
+        self.shared_columns
+            .iter()
+            .find(|shared| shared.columns.contains(&column))?;
+
+        let mut cells = self.cells.iter().filter(|cell| cell.column == column);
+        let first = cells.next()?;
+        cells.next().is_none().then(|| self.row_name(first, texts))
     }
 
     /// Says in which settings the runs of a shared column differ, and which runs stay out of it.

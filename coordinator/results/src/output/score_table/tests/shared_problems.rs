@@ -79,6 +79,22 @@ fn pilot_stays_out_and_is_named() {
 }
 
 #[test]
+fn note_on_a_merged_column_names_its_run() {
+    let departures = json!([{"setting": "samples", "run": "1", "protocol": "10"}]);
+    let runs = [
+        run("a", "1 0 1", &[("departures", departures)]),
+        run("b", "1 0", &[]),
+    ];
+
+    let notes = ScoreTable::from_runs(&runs).notes(En);
+
+    assert_eq!(
+        notes,
+        ["bench, 3 problems, a / direct: samples: 1 (protocol: 10)"]
+    );
+}
+
+#[test]
 fn column_needs_several_columns_and_a_problem() {
     let large = || run("a", "1 0 1 0 1", &[]);
     let other_limit = [("provenance/time_limit", json!("1s"))];
