@@ -34,6 +34,7 @@ impl Records {
             Kind::LimitedSandbox => (json!({"judge": {"unsupported": ["threads"]}}), "did not support threads"),
             Kind::UncopiedValues => (json!({"samples_uncopied": 2}), "could not be copied"),
             Kind::UnfinishedSource => (json!({"samples_not_generated": 2}), "had not finished them"),
+            Kind::ErrorsAsFailures => (json!({"errors_counted_as_failed": 2}), "counts as a failure in 2 of"),
             Kind::MissingTests => {
                 let only_public = json!({"samples": 8, "of": 8, "lacks_hidden": true, "method_ran": "nothing"});
                 (json!({"test_caveats": {"only_public": only_public}}), "hidden tests are missing")

@@ -130,7 +130,7 @@ fn nothing_is_judged_unless_all_files_are_usable() {
 }
 
 #[test]
-fn published_summary_keeps_the_name_of_its_method() {
+fn published_summary_keeps_its_method_and_knows_its_problems() {
     let place = TestDir::new();
     write_rows(&place, "problems.jsonl", &[contest_task("p", "", "1")]);
     let server = ModelServer::in_sequence([ScriptedResponse::text("```python\nprint(1)\n```")]);
@@ -144,8 +144,13 @@ fn published_summary_keeps_the_name_of_its_method() {
     )
     .unwrap();
 
-    output_of(&place, &format!("{EVALUATE} published --output-dir again"), 0);
+    let again = output_of(&place, &format!("{EVALUATE} published --output-dir again"), 0);
+    write_rows(&place, "problems.jsonl", &[contest_task("p", "", "2")]);
+    let edited = output_of(&place, &format!("{EVALUATE} published --output-dir edited"), 0);
 
+    let warning = "the tests are not those of the run in 1 of 1 problems";
+    assert!(!again.stderr.contains(warning), "{}", again.stderr);
+    assert_has(&edited.stderr, warning);
     assert_has(
         &output_of(&place, "compare --table again", 0).stdout,
         "m      chain-of-thought ",

@@ -193,6 +193,8 @@ words! {
         uneven_samples "  - 各题的样本数不同, 因此得分是各题通过率的平均值" "  - The problems have different numbers of samples, so a score is the mean of their shares",
         /// Counts the samples that `evaluate --partial` has left out.
         samples_not_generated "原运行未完成、因而未评测的样本: {} (简单的题目通常先完成, 因此得分可能高于完整运行)" "Samples left out because their run had not finished them: {} (easy problems tend to finish first, so the whole run may score lower)",
+        /// Counts the samples whose error counts as a failure.
+        errors_as_failures "得分可能偏低: {}/{} 个样本因提示词被拒绝或方法崩溃而计为失败" "The score may be too low: a rejected prompt or a crash of the method counts as a failure in {} of {} sample{s}",
         /// Names what the sandbox could not provide. Also used in REPORT.txt and in the pages.
         unsupported "评测主机的沙箱不支持 {}, 用到这些功能的正确程序也会失败" "The sandbox on the judging host did not support {}, so a correct program that needs this fails",
         /// The pass@k line. It is in lower case, so that a search for `Pass@1` matches only the main score.

@@ -300,9 +300,9 @@ impl EvaluateArgs {
             let mut options = self.options(typed);
             let samples = self.sample_source(path, &mut options, messages)?;
 
-            // A run's directory has supplied its own model by now.
+            // A run's directory has supplied its own names by now.
             if self.model.is_some() {
-                options.given_method = names.next().or(options.given_method);
+                options.given_method = options.given_method.or(names.next());
             } else {
                 options.model = options.model.or(names.next());
             }

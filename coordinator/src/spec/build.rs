@@ -235,6 +235,13 @@ impl<'a> RunDraft<'a> {
         };
         draft.survey.package_notes.left_out = left_out;
         draft.store_problems(given, messages)?;
+        if let Some(given) = given {
+            let any_time = WallTimestamp {
+                unix_us: 0,
+                offset_s: 0,
+            };
+            given.warn_of_changed_problems(|| draft.spec(any_time), messages);
+        }
 
         presets::check_round_tests(&draft.choices, draft.survey.joined.is_some())?;
         if given.is_none() {

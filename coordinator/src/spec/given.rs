@@ -1,11 +1,17 @@
 //! The existing programs that `coordinator evaluate` judges.
 
+use std::collections::BTreeMap;
+use std::fs;
+
 use roundhouse_answers::assembly::CodeAssembler;
 use roundhouse_answers::patch::PatchedProgram;
+use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::samples::{ProgramSample, SampleOptions, SampleSet};
 use roundhouse_dataset::{LoadedDataset, RowLayout, UnpackedProblem};
-use roundhouse_proto::{AssemblyRules, Comparator};
-use roundhouse_results::output::export::samples::rows_of_summary;
+use roundhouse_proto::{AssemblyRules, Comparator, Digest};
+use roundhouse_results::files::summary::SUMMARY_FILE;
+use roundhouse_results::output::export::samples::{problem_hashes, rows_of_summary};
+use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
 
 use super::replies::StoredReplies;
 use crate::messages::list::MessageList;
@@ -24,6 +30,8 @@ pub struct GivenSamples {
     replies: Option<StoredReplies>,
     /// See [`SampleSource::former_comparator`].
     former_comparator: Option<Comparator>,
+    /// The hash of each problem in the run that the samples come from, by its id.
+    answered_problems: BTreeMap<String, Digest>,
 }
 
 impl GivenSamples {
@@ -52,8 +60,16 @@ impl GivenSamples {
             Some(RunContent::Replies) => Some(StoredReplies::open(&source.path, &samples, messages)?),
             Some(RunContent::Programs) | None => None,
         };
-        if source.run_content.is_none() && samples.names_in_run().next().is_some() {
+        let is_of_run = samples.names_in_run().next().is_some();
+        if source.run_content.is_none() && is_of_run {
             warn_of_unknown_run(source, options, messages);
+        }
+
+        // A run that keeps its sessions is compared with its source as a whole.
+        let mut answered_problems = BTreeMap::new();
+        if is_of_run && !source.keeps_sessions {
+            let summary = fs::read(source.path.join(SUMMARY_FILE)).or_else(|_| fs::read(&source.path));
+            answered_problems = problem_hashes(&summary.unwrap_or_default());
         }
 
         Ok(Self {
@@ -62,6 +78,7 @@ impl GivenSamples {
             are_assembled: source.run_content == Some(RunContent::Programs),
             is_partial: source.is_partial,
             former_comparator: source.former_comparator,
+            answered_problems,
         })
     }
 
@@ -73,6 +90,32 @@ impl GivenSamples {
             messages.notice(format!(
                 "the default comparator for these rows is now `{comparator}`, so the score may differ from the run's; \
                  to judge like the run, add `--comparator {former}`"
+            ));
+        }
+    }
+
+    /// Warns if the samples come from a run that had other statements or tests than the one that `spec` returns.
+    pub(super) fn warn_of_changed_problems(
+        &self,
+        spec: impl FnOnce() -> RunSpec,
+        messages: &mut MessageList,
+    ) {
+        if self.answered_problems.is_empty() {
+            return;
+        }
+
+        let spec = spec();
+        let mut changed = spec.problems.iter().filter(|problem| {
+            let answered = self.answered_problems.get(&problem.source_id);
+            problem.sample == 0 && answered.is_some_and(|hash| *hash != spec.content_of(problem))
+        });
+        if let Some(first) = changed.next() {
+            messages.warning(format!(
+                "the statement or the tests are not those of the run in {} of {} problems, such as `{}`, so the \
+                 score may differ from the run's",
+                1 + changed.count(),
+                spec.problem_count(),
+                one_line(&first.source_id, NAME_CHARS_MAX)
             ));
         }
     }

@@ -28,6 +28,7 @@ impl SummaryDocument {
             judge,
             samples_uncopied,
             samples_not_generated,
+            errors_counted_as_failed,
             test_caveats,
             unknown_finish_reasons,
             method_faults,
@@ -56,7 +57,6 @@ impl SummaryDocument {
             stage: _,
             pass_at_1_range: _,
             errors: _,
-            errors_counted_as_failed: _,
             open: _,
             problems: _,
             problems_joined: _,
@@ -119,6 +119,13 @@ impl SummaryDocument {
             found.add(CaveatKind::UnfinishedSource, |texts| {
                 fill(texts.samples_not_generated, &[samples_not_generated])
             });
+        }
+        if *errors_counted_as_failed > 0 {
+            found
+                .add(CaveatKind::ErrorsAsFailures, |texts| {
+                    fill(texts.errors_as_failures, &[errors_counted_as_failed, total])
+                })
+                .concerning(*errors_counted_as_failed, *total);
         }
         found.add_each(CaveatKind::MissingTests, test_caveats, |texts| {
             texts.test_caveats.warnings(test_caveats)

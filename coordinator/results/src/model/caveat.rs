@@ -67,6 +67,7 @@ pub enum CaveatKind {
     OutgrownContext,
     CappedRecursion,
     UnfinishedSource,
+    ErrorsAsFailures,
 
     // Only comparisons have these.
     DifferentJudges,

@@ -279,7 +279,9 @@ impl Provenance {
 
     /// Returns where the programs came from.
     pub(crate) fn origin(&self) -> ProgramOrigin {
-        if self.offline {
+        if self.given_method.is_some() {
+            ProgramOrigin::Given
+        } else if self.offline {
             ProgramOrigin::of_offline_model(&self.model)
         } else {
             ProgramOrigin::Model

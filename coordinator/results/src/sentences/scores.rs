@@ -16,6 +16,8 @@ words! {
         of_problems "共 {} 题" "of {}",
         few_problems "未计入题目不到最大运行一半的运行：{}" "left out, because they have under half the problems of the largest run: {}",
         same_row "未计入这些运行，因为同一行中另一次运行的题目不比它们少：{}" "left out, because another run of their row has at least as many problems: {}",
+        unfinished_runs "这些运行完成后才会计入：{}" "left out until they finish: {}",
+        unequal_problems "另有 {} 题的编号相同，但题目描述或测试不同或未记录" "the runs have {} more id{s} in common, but with other or unrecorded statements or tests",
         clear_lead "绿色表示显著高于本列的其他所有得分。" "Green marks a score that is significantly above all others of its column.",
         unknown "未知数据集" "unknown data set",
         best "本列最高分" "the best score of its column",

@@ -255,9 +255,13 @@ fn unsaid(side: ComparedSide, runs: &Side<'_>, own: &[Caveat]) -> Vec<(Wording, 
         };
         for mut caveat in summary.caveats() {
             caveat.side = Some(side);
+            let same_kinds: &[CaveatKind] = match &caveat.kind {
+                CaveatKind::ErrorsAsFailures => &[CaveatKind::Crashes, CaveatKind::RefusedPrompts],
+                kind => std::slice::from_ref(kind),
+            };
             let has_own = own
                 .iter()
-                .any(|own| own.kind == caveat.kind && own.side == caveat.side);
+                .any(|own| same_kinds.contains(&own.kind) && own.side == caveat.side);
             let is_new = earlier_topics.insert(caveat.topic()) || summary.stage.is_none();
             // A crashing worker is a reason of the outcome, whose next step has the whole command.
             let is_reason = caveat.kind == CaveatKind::UnequalWorkers

@@ -25,6 +25,7 @@ struct ProblemFacts {
     /// A hash of the comparator or checker, and of the statement rule.
     rules: Digest,
     difficulty: String,
+    samples: u32,
 }
 
 /// Pass@1 on the problems of one difficulty.
@@ -42,14 +43,16 @@ impl ProblemSet {
         let mut by_id = BTreeMap::new();
         for row in &run.rows {
             let id = row.problem_id();
-            by_id.entry(id.to_owned()).or_insert_with(|| {
+            let facts = by_id.entry(id.to_owned()).or_insert_with(|| {
                 let rules = provenance.map(|provenance| provenance.comparator_for(id));
                 ProblemFacts {
                     content: row.problem_sha256,
                     rules: Digest::compute(format!("{rules:?}").as_bytes()),
                     difficulty: row.difficulty.clone(),
+                    samples: 0,
                 }
             });
+            facts.samples += 1;
         }
 
         let data_set = provenance.and_then(|provenance| provenance.data_set.as_ref());
@@ -82,6 +85,26 @@ impl ProblemSet {
             is_decided && known.iter().all(|content| *content == known[0])
         };
         first.by_id.keys().map(String::as_str).filter(is_shared).collect()
+    }
+
+    /// Counts the ids that all `sets` have.
+    pub(super) fn common_id_count(sets: &[&Self]) -> usize {
+        let ids = sets.iter().take(1).flat_map(|first| first.by_id.keys());
+        ids.filter(|id| sets.iter().all(|set| set.by_id.contains_key(*id)))
+            .count()
+    }
+
+    /// Returns the Pass@1 in percent that the run reaches on those of the `ids` that it has, if all its open samples pass.
+    pub(super) fn highest_score(&self, solved: &BTreeMap<String, SolveCounts>, ids: &[&str]) -> Option<f64> {
+        let at_best = |id: &&str| {
+            let (counts, samples) = (solved.get(*id)?, self.by_id[*id].samples);
+            Some(SolveCounts {
+                passed: counts.passed + samples - counts.judged,
+                judged: samples,
+            })
+        };
+        let counts: Vec<SolveCounts> = ids.iter().filter_map(at_best).collect();
+        Some(from_solved(&counts, 1)?.rate)
     }
 
     /// Whether a problem that both runs have was judged by different checkers or rules.

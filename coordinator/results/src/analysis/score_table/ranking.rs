@@ -10,7 +10,7 @@ use crate::statistics::score_range::ScoreRange;
 /// The probability that any equally good run of a column is called worse.
 const ERROR_RATE: f64 = 0.05;
 /// Scores that differ by less, in percentage points, differ only by rounding.
-const ROUNDING: f64 = 1e-9;
+pub(super) const ROUNDING: f64 = 1e-9;
 
 /// A run's results on the problems of one column.
 pub(super) struct Competitor {

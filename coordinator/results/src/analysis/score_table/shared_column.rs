@@ -31,13 +31,18 @@ pub(crate) struct SharedColumn {
     pub(crate) settings: Vec<String>,
     pub(crate) problems: usize,
     problem_ids: Vec<String>,
+    /// The number of further ids that all runs have, but not with statements and tests that are known to be equal.
+    pub(crate) unequal_problems: usize,
+    /// Whether no score is marked as the best, because an unfinished run may still beat it.
+    #[serde(skip)]
+    pub(crate) is_undecided: bool,
     /// The indices of the joined columns.
     pub(crate) columns: Vec<usize>,
     /// The names of the settings in which the runs differ, apart from their problems.
     pub(crate) differing: Vec<&'static str>,
     /// Ordered by row.
     pub(crate) cells: Vec<SharedCell>,
-    /// The finished runs of the family that have no cell.
+    /// The runs of the family that have no cell.
     pub(crate) left_out: Vec<UnsharedRun>,
 }
 
@@ -72,6 +77,7 @@ pub(crate) enum UnsharedReason {
     FewProblems,
     /// Its row has another run with at least as many problems.
     SameRow,
+    Unfinished,
 }
 
 /// The runs of a table, each with its cell.
@@ -127,7 +133,7 @@ impl PlacedRuns<'_> {
 
     /// Returns `None` unless the family has runs of several columns that share a problem.
     fn join(&mut self, family: &[usize]) -> Option<SharedColumn> {
-        let (members, left_out) = self.choose_members(family);
+        let (members, mut left_out) = self.choose_members(family);
         let columns: BTreeSet<usize> = members.iter().map(|&run| self.cells[run].column).collect();
         if columns.len() < 2 {
             return None;
@@ -156,7 +162,18 @@ impl PlacedRuns<'_> {
         let mut differing = scored_run::differing(&runs);
         differing.retain(|name| !concerns_problems(name));
 
-        Some(SharedColumn {
+        let mut highest_scores = Vec::new();
+        for run in self.unfinished_like(family[0]) {
+            highest_scores.extend(run.problems.highest_score(&run.solved, &ids));
+            left_out.push(UnsharedRun {
+                run: run.cell.run.clone(),
+                reason: UnsharedReason::Unfinished,
+            });
+        }
+
+        let mut shared = SharedColumn {
+            unequal_problems: ProblemSet::common_id_count(&sets) - ids.len(),
+            is_undecided: false,
             benchmark,
             settings: labels,
             problems: ids.len(),
@@ -165,6 +182,19 @@ impl PlacedRuns<'_> {
             cells: self.score_members(&members, &ids),
             problem_ids: ids.into_iter().map(str::to_owned).collect(),
             left_out,
+        };
+        shared.await_rivals(&highest_scores);
+        Some(shared)
+    }
+
+    /// Lists the unfinished runs that would join the family whose largest run this is.
+    fn unfinished_like(&self, largest: usize) -> impl Iterator<Item = &ScoredRun> {
+        let largest = self.runs[largest];
+        self.runs.iter().copied().filter(move |run| {
+            run.cell.score.is_none()
+                && 2 * run.solved.len() >= largest.solved.len()
+                && judging_of(run) == judging_of(largest)
+                && !run.problems.has_other_rules_than(&largest.problems)
         })
     }
 
@@ -216,7 +246,8 @@ impl PlacedRuns<'_> {
             let new_caveat = decided.filter(is_new);
             cell.caveats.extend(new_caveat);
 
-            let problems = &self.runs[members[index]].problems;
+            // Copies of a data set may have other difficulties, and all runs need the same groups.
+            let problems = &self.runs[members[0]].problems;
             shared_cells.push(SharedCell {
                 row: cell.row,
                 run: cell.run.clone(),
@@ -248,7 +279,21 @@ impl PlacedRuns<'_> {
 }
 
 impl SharedColumn {
+    /// Removes the ranks if one of the scores that unfinished runs can reach is above the best.
+    fn await_rivals(&mut self, highest_scores: &[f64]) {
+        let is_best = |cell: &&SharedCell| cell.rank == Some(ScoreRank::Best);
+        if let Some(best) = self.cells.iter().find(is_best)
+            && highest_scores
+                .iter()
+                .any(|score| *score > best.score.rate + ranking::ROUNDING)
+        {
+            self.remove_ranks();
+            self.is_undecided = true;
+        }
+    }
+
     pub(super) fn remove_ranks(&mut self) {
+        self.is_undecided = false;
         for cell in &mut self.cells {
             cell.rank = None;
             cell.p_value = None;

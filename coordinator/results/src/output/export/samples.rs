@@ -4,6 +4,9 @@
 //! reject such a row. If the program were empty, they would count it as wrong. If the row were missing, they would
 //! compute a score from fewer samples.
 
+use std::collections::BTreeMap;
+
+use roundhouse_proto::Digest;
 use roundhouse_proto::amounts::plural;
 use serde_json::{Value, json};
 
@@ -57,6 +60,16 @@ pub fn rows_of_summary(bytes: &[u8]) -> Result<Vec<Value>, SummaryError> {
         })
     };
     Ok(results.into_iter().map(row).collect())
+}
+
+/// Returns the hash of each problem in a summary.json by its id, as far as the file has recorded them.
+pub fn problem_hashes(bytes: &[u8]) -> BTreeMap<String, Digest> {
+    let results = SummaryFile::parse(bytes)
+        .into_iter()
+        .flat_map(|file| file.results);
+    results
+        .filter_map(|result| Some((result.source_id, result.problem_sha256?)))
+        .collect()
 }
 
 fn row(run: &ExportedRun, sample: &ProblemResult, id_prefix: &str) -> Value {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use crate::analysis::score_table::ScoreTable;
+use crate::analysis::score_table::cell::ScoreCell;
 use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::settings::listed;
 use crate::analysis::score_table::shared_column::SharedColumn;
@@ -14,7 +15,7 @@ pub(super) enum ShownColumn<'t> {
     /// The column with this index.
     Own(usize),
     Shared(&'t SharedColumn),
-    /// Columns that this shared one joins. They have no ranks, and no row has a run in two of them.
+    /// Columns that this shared one joins. They have no ranks, and a row's only run in them is that of its shared cell.
     Merged(&'t SharedColumn, Vec<usize>),
 }
 
@@ -60,7 +61,13 @@ impl ScoreTable {
         let mut mergeable = Vec::new();
         for &column in &shared.columns {
             let cells = || self.cells.iter().filter(|cell| cell.column == column);
-            if cells().all(|cell| cell.rank.is_none() && !used_rows.contains(&cell.row)) {
+            let fits = |cell: &ScoreCell| {
+                let mut beside = shared.cells.iter().filter(|other| other.row == cell.row);
+                cell.rank.is_none()
+                    && !used_rows.contains(&cell.row)
+                    && beside.all(|other| other.run == cell.run)
+            };
+            if cells().all(fits) {
                 used_rows.extend(cells().map(|cell| cell.row));
                 mergeable.push(column);
             }

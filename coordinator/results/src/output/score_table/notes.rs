@@ -203,9 +203,17 @@ impl ScoreTable {
             notes.push(fill(words.differing, &[&differing]));
         }
 
+        if shared.unequal_problems > 0 {
+            notes.push(fill(words.unequal_problems, &[&shared.unequal_problems]));
+        }
+        if shared.is_undecided {
+            notes.push(words.undecided.to_owned());
+        }
+
         for (reason, template) in [
             (UnsharedReason::FewProblems, words.few_problems),
             (UnsharedReason::SameRow, words.same_row),
+            (UnsharedReason::Unfinished, words.unfinished_runs),
         ] {
             let is_left_out = |cell: &&ScoreCell| {
                 let mut left_out = shared.left_out.iter();

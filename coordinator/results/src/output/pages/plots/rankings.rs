@@ -41,7 +41,11 @@ pub(crate) fn plots(words: &PageTexts, ranking: &Ranking<'_>) -> Vec<Plot> {
     for group in runs[0].by_difficulty {
         let score_of = |run: &RankedRun<'_>| {
             let mut groups = run.by_difficulty.iter();
-            Some(groups.find(|other| other.difficulty == group.difficulty)?.score)
+            Some(
+                groups
+                    .find(|other| other.difficulty == group.difficulty && other.problems == group.problems)?
+                    .score,
+            )
         };
         panels.push(Panel {
             heading: format!("{} ({})", group.difficulty, group.problems),

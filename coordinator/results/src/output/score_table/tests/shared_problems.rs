@@ -95,6 +95,40 @@ fn note_on_a_merged_column_names_its_run() {
 }
 
 #[test]
+fn own_score_beside_a_shared_one_is_of_the_same_run() {
+    let runs = [
+        run("a", "1 1 1 1", &[]),
+        run("a", "0 0 0", &[]),
+        run("b", "1 0 0", &[]),
+        run("c", "1 0", &[]),
+    ];
+
+    let text = ScoreTable::from_runs(&runs).text(En);
+
+    assert!(
+        text.contains("100.0 [51.0, 100.0] of 4") && !text.contains("of 3"),
+        "{text}"
+    );
+}
+
+#[test]
+fn unfinished_run_can_keep_the_shared_column_undecided() {
+    let with = |outcomes| {
+        let runs = [
+            run("a", "1 1 0", &[]),
+            run("b", "1 0 0 1", &[]),
+            run("c", outcomes, &[]),
+        ];
+        let table = ScoreTable::from_runs(&runs);
+        assert!(table.notes(En).concat().contains("until they finish: c / direct"));
+        table.shared_columns[0].cells[0].rank
+    };
+
+    assert_eq!(with("1 E E 0 0"), None);
+    assert_eq!(with("0 E E 1 1"), Some(ScoreRank::Best));
+}
+
+#[test]
 fn column_needs_several_columns_and_a_problem() {
     let large = || run("a", "1 0 1 0 1", &[]);
     let other_limit = [("provenance/time_limit", json!("1s"))];
@@ -117,7 +151,8 @@ fn equal_ids_do_not_make_problems_equal() {
     let first = || run_of_own_file("a", "1 0 1", "xyz");
 
     let edited = shared_column(&[first(), run_of_own_file("b", "0 1 1", "xYz")]).unwrap();
-    assert_eq!((edited.problems, rates(&edited)), (2, vec![100.0, 50.0]));
+    assert_eq!((edited.problems, edited.unequal_problems), (2, 1));
+    assert_eq!(rates(&edited), [100.0, 50.0]);
 
     // An earlier release has recorded no hashes, so only the same file proves that its problems are the same.
     assert!(shared_column(&[first(), run("b", "0 1 1", &[])]).is_none());
@@ -139,14 +174,17 @@ fn only_the_largest_runs_keep_their_own_ranks() {
 
 #[test]
 fn figure_has_the_shared_scores_by_difficulty() {
-    let with_difficulties = |model: &str, outcomes: &str| {
+    let with_difficulties = |model: &str, outcomes: &str, difficulties: &str| {
         let mut results = results_of(outcomes);
-        for (result, difficulty) in results.iter_mut().zip(["hard", "easy", "easy", "hard"]) {
+        for (result, difficulty) in results.iter_mut().zip(difficulties.split(' ')) {
             result["difficulty"] = json!(difficulty);
         }
         run_with(model, model, results, &[])
     };
-    let table = ScoreTable::from_runs(&[with_difficulties("a", "0 1 0 1"), with_difficulties("b", "0 1 1")]);
+    let table = ScoreTable::from_runs(&[
+        with_difficulties("a", "0 1 0 1", "hard easy easy hard"),
+        with_difficulties("b", "0 1 1", "hard hard easy"),
+    ]);
 
     let rankings = table.shared_rankings(&EN);
 
