@@ -155,6 +155,7 @@ fn checkpoints_with_long_names_fit_and_are_plotted() {
     assert_eq!(
         browser.value(saved),
         json!([
+            ["Pass@1: unknown data set, 1 problem", 0, 0],
             ["Pass@1 against step: unknown data set, 1 problem", 1, 0],
             ["Cost against Pass@1: unknown data set, 1 problem", 0, 0]
         ])
