@@ -92,7 +92,7 @@ pub struct EvaluateArgs {
     #[arg(
         long = "run",
         value_name = "RUN_DIR",
-        conflicts_with_all = ["partial", "coordinator", "access"],
+        conflicts_with_all = ["partial", "method", "coordinator", "access"],
         help_heading = "Problems and samples"
     )]
     resume: Option<PathBuf>,

@@ -30,8 +30,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The signals at which the runner of a function prints its stack, in the order in which they are tried.
 const STACK_SIGNALS: [Signal; 2] = [Signal::URG, Signal::WINCH];
-/// How long the runner may take after each of them.
-const STACK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the runner may take after each of them, even on a busy host.
+const STACK_TIMEOUT: Duration = Duration::from_secs(3);
 /// The exit code with which the runner of a function says that its own files or its connection have failed.
 const RUNNER_FAILED: i32 = 74;
 
