@@ -224,9 +224,10 @@ impl SeenRun {
 
     /// Returns Pass@1 so far in percent, if the problems have different numbers of samples.
     pub fn uneven_score(&self) -> Option<f64> {
-        self.uneven_mean
-            .filter(|_| self.scored_count() > 0)
-            .map(MeanShare::judged_percent)
+        if self.scored_count() == 0 {
+            return None;
+        }
+        self.uneven_mean.map(MeanShare::judged_percent)
     }
 
     /// Whether the run has stopped with samples that have no verdict. It then has no single score. Its easiest problems may

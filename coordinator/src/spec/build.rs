@@ -240,7 +240,8 @@ impl<'a> RunDraft<'a> {
                 unix_us: 0,
                 offset_s: 0,
             };
-            given.warn_of_changed_problems(|| draft.spec(any_time), messages);
+            let problems = draft.stored.iter().map(|(problem, _)| problem);
+            given.warn_of_changed_problems(&draft.spec(any_time), problems, messages);
         }
 
         presets::check_round_tests(&draft.choices, draft.survey.joined.is_some())?;

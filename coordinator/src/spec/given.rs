@@ -8,7 +8,7 @@ use roundhouse_answers::patch::PatchedProgram;
 use roundhouse_core::run::RunSpec;
 use roundhouse_dataset::samples::{ProgramSample, SampleOptions, SampleSet};
 use roundhouse_dataset::{LoadedDataset, RowLayout, UnpackedProblem};
-use roundhouse_proto::{AssemblyRules, Comparator, Digest};
+use roundhouse_proto::{AssemblyRules, Comparator, Digest, ProblemSpec};
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::output::export::samples::{problem_hashes, rows_of_summary};
 use roundhouse_text::line::{NAME_CHARS_MAX, one_line};
@@ -94,27 +94,23 @@ impl GivenSamples {
         }
     }
 
-    /// Warns if the samples come from a run that had other statements or tests than the one that `spec` returns.
-    pub(super) fn warn_of_changed_problems(
+    /// Warns if the samples come from a run that had other statements or tests than these `problems` of `spec`.
+    pub(super) fn warn_of_changed_problems<'p>(
         &self,
-        spec: impl FnOnce() -> RunSpec,
+        spec: &RunSpec,
+        problems: impl ExactSizeIterator<Item = &'p ProblemSpec>,
         messages: &mut MessageList,
     ) {
-        if self.answered_problems.is_empty() {
-            return;
-        }
-
-        let spec = spec();
-        let mut changed = spec.problems.iter().filter(|problem| {
+        let total = problems.len();
+        let mut changed = problems.filter(|problem| {
             let answered = self.answered_problems.get(&problem.source_id);
-            problem.sample == 0 && answered.is_some_and(|hash| *hash != spec.content_of(problem))
+            answered.is_some_and(|hash| *hash != spec.content_of(problem))
         });
         if let Some(first) = changed.next() {
             messages.warning(format!(
-                "the statement or the tests are not those of the run in {} of {} problems, such as `{}`, so the \
+                "the statement or the tests are not those of the run in {} of {total} problems, such as `{}`, so the \
                  score may differ from the run's",
                 1 + changed.count(),
-                spec.problem_count(),
                 one_line(&first.source_id, NAME_CHARS_MAX)
             ));
         }

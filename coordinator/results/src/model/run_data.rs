@@ -301,8 +301,10 @@ impl RunData {
 
     /// Returns the method that the run has carried out, or `None` if it was given its programs.
     pub(crate) fn own_method(&self) -> Option<String> {
-        let is_named_by_user = self.provenance().is_some_and(|run| run.given_method.is_some());
-        self.subject().method.filter(|_| !is_named_by_user)
+        if self.provenance().is_some_and(|run| run.given_method.is_some()) {
+            return None;
+        }
+        self.subject().method
     }
 
     /// Counts the judged and the passed samples of each problem. `id` returns the name of a sample's problem.

@@ -450,10 +450,11 @@ impl RunSpec {
         let limits = (problem.time_limit_ms, problem.memory_limit_bytes);
         let applied_limits = (self.evaluation.limits_rule != LimitsRule::default()).then_some(limits);
         // A built-in harness is identified by its revision, which belongs to the whole run.
-        let harness = problem
-            .task
-            .harness()
-            .filter(|_| self.data_set.benchmark.has_custom_harness());
+        let harness = if self.data_set.benchmark.has_custom_harness() {
+            problem.task.harness()
+        } else {
+            None
+        };
 
         let question = (problem.statement, function, braces);
         let tests = (problem.tests, &problem.tiers, applied_limits, harness);

@@ -97,7 +97,8 @@ impl ProblemSet {
     /// Returns the Pass@1 in percent that the run reaches on those of the `ids` that it has, if all its open samples pass.
     pub(super) fn highest_score(&self, solved: &BTreeMap<String, SolveCounts>, ids: &[&str]) -> Option<f64> {
         let at_best = |id: &&str| {
-            let (counts, samples) = (solved.get(*id)?, self.by_id[*id].samples);
+            let counts = solved.get(*id)?;
+            let samples = self.by_id[*id].samples;
             Some(SolveCounts {
                 passed: counts.passed + samples - counts.judged,
                 judged: samples,

@@ -23,10 +23,11 @@ pub(super) fn html(frame: &PageContext, pair: &RunPair) -> Result<Option<Value>,
     caveats.extend(parts.caveats);
     caveats.extend(parts.shared_samples);
 
-    let comparison = pair
-        .against_sampling
-        .as_ref()
-        .filter(|_| !parts.figures.is_empty());
+    let comparison = if parts.figures.is_empty() {
+        None
+    } else {
+        pair.against_sampling.as_ref()
+    };
     let mut details = parts.figures;
     details.extend(parts.next_step);
 

@@ -90,13 +90,18 @@ impl ScoreTable {
             series.filter(|series| !series.points.is_empty()).collect()
         };
 
+        let is_training = by_step.iter().any(|line| line.points.len() >= STEPS_MIN);
+        let ranking = if is_training {
+            None
+        } else {
+            self.ranking_of(index, texts)
+        };
+
         let column = &self.columns[index];
         let [_, details] = column.heading(texts);
         ColumnSeries {
             heading: format!("{}, {details}", self.title_of(column)),
-            ranking: self
-                .ranking_of(index, texts)
-                .filter(|_| by_step.iter().all(|line| line.points.len() < STEPS_MIN)),
+            ranking,
             by_step,
             by_k: each(|cell, _| ScoreSeries::points_by_k(cell.pass_at_k.as_deref().unwrap_or_default())),
             by_month: each(|cell, _| cell.by_month.clone()),
