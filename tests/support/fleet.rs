@@ -272,7 +272,8 @@ impl Fleet {
 
     /// Waits for the coordinator to exit on its own, and returns its exit status and output.
     pub fn wait_for_coordinator_with_output(&mut self) -> (ExitStatus, String) {
-        let mut process = self.coordinator.take().expect("it runs");
+        // The fleet keeps the process until it has exited, so that a failed test still ends it.
+        let process = self.coordinator.as_mut().expect("it runs");
         let mut status = None;
         wait_until("the coordinator has exited", || {
             status = process
@@ -281,7 +282,9 @@ impl Fleet {
                 .expect("the child process can be waited on");
             status.is_some()
         });
-        (status.expect("the process has exited"), process.output())
+        let output = process.output();
+        self.coordinator = None;
+        (status.expect("the process has exited"), output)
     }
 
     /// Returns the coordinator's output since it last started.

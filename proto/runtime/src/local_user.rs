@@ -10,10 +10,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use procfs::net::TcpNetEntry;
 use roundhouse_proto::diagnostic::Diagnostic;
 use tokio::net::TcpStream;
-use tokio::sync::Mutex;
 
 /// How often the table is read before a socket counts as absent. The kernel hands the table out in pieces, and can skip
 /// an entry if another socket closes between two of them.
@@ -84,18 +84,23 @@ impl ConnectionEnds {
     /// or is in another network namespace.
     pub async fn peer_user(self) -> Option<UserId> {
         let peer_socket = Self::new(self.peer, self.own);
+        let asked_at = Instant::now();
 
+        // The tables are locked on another thread, because a caller may stop polling this future without dropping it.
+        let lookup = tokio::task::spawn_blocking(move || peer_socket.holder(asked_at));
+        lookup.await.ok()?
+    }
+
+    /// Returns the user who holds this socket, from readings that began after `asked_at`.
+    fn holder(self, mut asked_at: Instant) -> Option<UserId> {
         for _ in 0..READS_MAX {
-            let asked_at = Instant::now();
             let mut is_listed = false;
             for table in &TABLES {
-                let mut newest = table.newest.lock().await;
-                if newest.as_ref().is_none_or(|reading| reading.begun <= asked_at) {
-                    let read = || SocketTable::read(table.list);
-                    *newest = tokio::task::spawn_blocking(read).await.ok();
-                }
+                let mut newest = table.newest.lock();
+                newest.take_if(|reading| reading.begun <= asked_at);
+                let reading = newest.get_or_insert_with(|| SocketTable::read(table.list));
 
-                match newest.as_ref()?.holders.get(&peer_socket) {
+                match reading.holders.get(&self) {
                     Some(Some(user)) => return Some(*user),
                     holder => is_listed |= holder.is_some(),
                 }
@@ -103,6 +108,7 @@ impl ConnectionEnds {
             if is_listed {
                 break;
             }
+            asked_at = Instant::now();
         }
         None
     }
@@ -133,7 +139,7 @@ impl SharedTable {
     const fn new(list: SocketLister) -> Self {
         Self {
             list,
-            newest: Mutex::const_new(None),
+            newest: Mutex::new(None),
         }
     }
 }
@@ -184,6 +190,9 @@ fn unmapped_user() -> Option<UserId> {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+    use std::task::{Context, Waker};
+    use std::time::Duration;
+
     use tokio::net::TcpListener;
 
     use super::*;
@@ -205,8 +214,22 @@ mod tests {
         // A child process of another test may share the socket for a moment.
         drop(client);
         let closing = async { while peer_user(&server).await.is_some() {} };
-        let closed = tokio::time::timeout(std::time::Duration::from_secs(60), closing).await;
+        let closed = tokio::time::timeout(Duration::from_secs(60), closing).await;
         assert!(closed.is_ok(), "a closed socket still has a user");
+    }
+
+    /// A channel stops polling its connection attempt once the request that began it has been cancelled.
+    #[tokio::test]
+    async fn abandoned_lookup_blocks_no_other() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (server, _) = listener.accept().await.unwrap();
+
+        let mut abandoned = std::pin::pin!(peer_user(&server));
+        let _ = abandoned.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+
+        let next = tokio::time::timeout(Duration::from_secs(60), peer_user(&server)).await;
+        assert_eq!(next, Ok(Some(UserId::own())));
     }
 
     #[test]
