@@ -50,7 +50,12 @@ pub(super) const ODD: OddModel = OddModel {
     ],
     exit_code: 3,
     tokens: 4_796,
-    caveats: &["no_program", "other_model", "unknown_finish"],
+    caveats: &[
+        "errors_as_failures",
+        "no_program",
+        "other_model",
+        "unknown_finish",
+    ],
     samples_redrawn: Some(1),
 };
 
