@@ -79,7 +79,7 @@ pub struct LanguageSpec {
     pub probe: String,
     /// A shell script that runs once on the host and creates files shared by all builds.
     pub prepare: Option<String>,
-    /// Shell definitions that `compile` and `compile_checker` may use.
+    /// Shell definitions that `compile`, `compile_checker` and the `compile` of joined tests may use.
     pub compile_functions: String,
     /// A shell script that builds the file `program` in a sandbox, or `None` if the source is run directly.
     pub compile: Option<String>,

@@ -156,7 +156,8 @@ impl Toolchain {
         let text = [setup, &solution, rules.separator.as_bytes(), code.as_bytes()].concat();
 
         let libraries = self.assignments(rules.libraries_of(&test, &String::from_utf8_lossy(program)))?;
-        let script = format!("TOKEN={token}; {libraries}{}", rules.compile);
+        let compile = self.language.definition().with_functions(&rules.compile);
+        let script = format!("TOKEN={token}; {libraries}{compile}");
 
         Ok(JoinedSource {
             argv: self.make_argv(&script, &text),
