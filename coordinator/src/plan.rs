@@ -188,11 +188,13 @@ impl Planner {
         self.planned.iter().any(|planned| planned.run.name == name)
     }
 
-    /// Returns the stored and the planned runs, without those of an edited method or an overwritten checkpoint, and those
-    /// that the command sends to another server.
+    /// Returns the stored and the planned runs that `wanted` may use. That leaves out those of an edited method or an
+    /// overwritten checkpoint, and those that the command sends to another server.
     fn candidates<'a>(&'a self, wanted: &WantedRun, stored: &'a [StoredRun]) -> Vec<Candidate<'a>> {
         let mut candidates = Vec::new();
-        for stored in stored.iter().filter(|stored| stored.run.edited_files().is_none()) {
+        let is_usable =
+            |stored: &&StoredRun| wanted.may_use(&stored.run) && stored.run.edited_files().is_none();
+        for stored in stored.iter().filter(is_usable) {
             let planned = self.index_of(&stored.run).map(|index| &self.planned[index]);
             if planned.is_none_or(|planned| planned.server == wanted.server) {
                 candidates.push(Candidate {
@@ -203,7 +205,7 @@ impl Planner {
             }
         }
 
-        for planned in &self.planned {
+        for planned in self.planned.iter().filter(|planned| wanted.may_use(&planned.run)) {
             let would_mix = planned.has_foreign_samples && planned.run.questions != wanted.run.questions;
             if planned.server == wanted.server && planned.run.find_in(stored).is_none() && !would_mix {
                 candidates.push(Candidate {

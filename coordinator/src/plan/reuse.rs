@@ -72,7 +72,7 @@ pub(super) fn choose(
         return ask(&wanted.run, reason_to_ask(&wanted.run, stored));
     }
 
-    let mut step = reuse(&wanted.run, &offers, candidates);
+    let mut step = reuse(&wanted.run, &offers, candidates, stored);
     // On a fleet, the id follows from the settings, so the replaced run or one before it has that id already.
     if let Some(replaced) = same
         && stored.iter().any(|stored| stored.run.id == wanted.run.id)
@@ -190,7 +190,12 @@ fn continue_as(same: Candidate<'_>, wanted: &KnownRun, reason: Reason) -> Step {
     }
 }
 
-fn reuse(wanted: &KnownRun, offers: &[Offer<'_>], candidates: &[Candidate<'_>]) -> Step {
+fn reuse(
+    wanted: &KnownRun,
+    offers: &[Offer<'_>],
+    candidates: &[Candidate<'_>],
+    stored: &[StoredRun],
+) -> Step {
     let sources: Vec<KnownRun> = offers.iter().map(|offer| offer.candidate.run.clone()).collect();
     let run = KnownRun {
         sources: sources
@@ -205,7 +210,7 @@ fn reuse(wanted: &KnownRun, offers: &[Offer<'_>], candidates: &[Candidate<'_>]) 
     };
 
     let reused = ReusedSamples {
-        since: oldest_start(&run, candidates),
+        since: oldest_start(&run, candidates, stored),
         ..ReusedSamples::count(wanted, offers)
     };
 
@@ -218,8 +223,9 @@ fn reuse(wanted: &KnownRun, offers: &[Offer<'_>], candidates: &[Candidate<'_>]) 
 }
 
 /// Returns when the oldest of a run's sources began, counting the sources of those too.
-fn oldest_start(run: &KnownRun, candidates: &[Candidate<'_>]) -> WallTimestamp {
+fn oldest_start(run: &KnownRun, candidates: &[Candidate<'_>], stored: &[StoredRun]) -> WallTimestamp {
     let mut newest_first: Vec<&KnownRun> = candidates.iter().map(|candidate| candidate.run).collect();
+    newest_first.extend(stored.iter().map(|stored| &stored.run));
     newest_first.sort_by_key(|other| Reverse(other.started.unix_us));
 
     let mut sources: BTreeSet<RunId> = run.sources.iter().map(|source| source.run).collect();

@@ -34,6 +34,10 @@ pub struct RunFingerprints {
     /// Settings that affect neither. Older releases began another run when one of them changed.
     #[serde(skip)]
     pub incidental: Fingerprint,
+    /// The hash of what [`Self::asks_like`] compares, which a planner does for every pair of runs. `None` if the
+    /// fingerprints were read from a file.
+    #[serde(skip)]
+    chosen: Option<Digest>,
 }
 
 /// Named settings, each with its value or the hash of that value.
@@ -67,6 +71,8 @@ impl RunFingerprints {
             fingerprint.sha256 = fingerprint.digest().to_string();
         }
 
+        let chosen: Vec<_> = fingerprints.asked.chosen_parts().collect();
+        fingerprints.chosen = Some(Digest::compute(json(&chosen).as_bytes()));
         fingerprints
     }
 
@@ -94,7 +100,7 @@ impl RunFingerprints {
 
     /// Compares two runs.
     pub fn relation_to(&self, other: &Self) -> RunRelation {
-        if self.judged == other.judged && self.asks_like(other) {
+        if self.asks_like(other) && self.judged == other.judged {
             RunRelation::Same
         } else if self.asked == other.asked {
             RunRelation::SameQuestions
@@ -105,7 +111,10 @@ impl RunFingerprints {
 
     /// Whether two runs ask the same, apart from what each keeps from the release that began it.
     pub fn asks_like(&self, other: &Self) -> bool {
-        self.asked.chosen_parts().eq(other.asked.chosen_parts())
+        match (&self.chosen, &other.chosen) {
+            (Some(ours), Some(theirs)) => ours == theirs,
+            _ => self.asked.chosen_parts().eq(other.asked.chosen_parts()),
+        }
     }
 
     /// Returns the value of a part, if it is known.

@@ -106,6 +106,9 @@ impl RunQuestions {
 
     /// Returns the number of samples that both runs ask.
     pub fn count_shared_with(&self, other: &Self) -> usize {
+        if !self.has_settings_of(other) {
+            return 0;
+        }
         self.find_in(other).into_iter().flatten().count()
     }
 }
