@@ -15,6 +15,7 @@ mod ranking;
 pub mod scored_run;
 pub(crate) mod settings;
 pub(crate) mod shared_column;
+pub(crate) mod twins;
 mod versions;
 mod waiting;
 
@@ -163,6 +164,11 @@ impl ScoreTable {
         let shared_columns = placed.share_problems();
         let compared = ComparedMethod::find_all(runs, &cells, &versions);
         cells.sort_by_key(|cell| (cell.row, cell.column));
+
+        let twins = twins::find_all(&rows, &cells);
+        for (cell, twins) in cells.iter_mut().zip(twins) {
+            cell.twins = twins;
+        }
 
         let mut table = Self {
             rows,

@@ -39,18 +39,21 @@ impl AnsweringModel {
 
     /// Whether one model answered to the two different names.
     pub(crate) fn is_twin_of(&self, other: &Self) -> bool {
-        let ours = &self.reported;
-        let theirs = &other.reported;
-        let has_same_path = ours.root == theirs.root && ours.parent == theirs.parent;
-        let are_versions_known = !ours.weight_version.is_empty() && !theirs.weight_version.is_empty();
-        if are_versions_known && ours.weight_version != theirs.weight_version {
-            return false;
-        }
+        let ours = &self.reported.weight_version;
+        let theirs = &other.reported.weight_version;
+        let may_have_same_version = ours.is_empty() || theirs.is_empty() || ours == theirs;
 
-        let file = ours.root.rsplit('/').next().unwrap_or_default();
+        self.asked != other.asked && may_have_same_version && self.weights() == other.weights()
+    }
+
+    /// Identifies the model's weights by their path, their base model and, if the path says nothing, the server's name for them.
+    pub(crate) fn weights(&self) -> (&str, &str, Option<&str>) {
+        let reported = &self.reported;
+        let file = reported.root.rsplit('/').next().unwrap_or_default();
         let stem = file.trim_end_matches(".gguf");
         let is_specific_path = !stem.is_empty() && !MOUNT_POINTS.contains(&stem);
 
-        self.asked != other.asked && has_same_path && (ours.model == theirs.model || is_specific_path)
+        let name = (!is_specific_path).then_some(reported.model.as_str());
+        (&reported.root, &reported.parent, name)
     }
 }

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::problem_set::DifficultyScore;
 use super::settings::RunSetting;
+use super::twins::Twin;
 use crate::model::answered_by::AnsweringModel;
 use crate::model::caveat::Caveat;
 use crate::model::method_faults::MethodFaults;
@@ -40,6 +41,8 @@ pub(crate) struct ScoreCell {
     pub(crate) offline: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) answered_by: Vec<AnsweringModel>,
+    #[serde(skip)]
+    pub(crate) twins: Vec<Twin>,
     #[serde(skip_serializing_if = "roundhouse_proto::is_default")]
     pub(crate) method_faults: MethodFaults,
     #[serde(skip_serializing_if = "roundhouse_proto::is_default")]

@@ -196,6 +196,7 @@ fn unplaced_cell(
         departures: summary.departures.clone(),
         offline: run.provenance().is_some_and(|provenance| provenance.offline),
         answered_by: summary.answered_by.clone(),
+        twins: Vec::new(),
         test_caveats: summary.test_caveats.clone(),
         method_faults: summary.method_faults.clone(),
         unequal_workers: summary.unequal_workers.clone(),

@@ -10,6 +10,7 @@ use crate::analysis::score_table::names::line;
 use crate::analysis::score_table::scored_run::LeftOutReason;
 use crate::analysis::score_table::settings::{RunSetting, grouped};
 use crate::analysis::score_table::shared_column::{SharedColumn, UnsharedReason};
+use crate::analysis::score_table::twins::Twin;
 use crate::analysis::score_table::{CellMeasure, ScoreColumn, ScoreTable};
 use crate::model::caveat::Caveat;
 use crate::model::settings;
@@ -305,23 +306,6 @@ impl ScoreTable {
             .collect()
     }
 
-    /// Names the other rows to which a cell's model has also answered.
-    pub(super) fn twin_notes(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
-        let other_models = self
-            .cells
-            .iter()
-            .filter(|other| self.rows[other.row].model != self.rows[cell.row].model)
-            .flat_map(|other| &other.answered_by);
-
-        let mut warnings = Vec::new();
-        for model in &cell.answered_by {
-            if let Some(twin) = other_models.clone().find(|other| model.is_twin_of(other)) {
-                warnings.push(fill(texts.answered_by.twin, &[&model.reported, &twin.asked]));
-            }
-        }
-        warnings
-    }
-
     fn notes_of(&self, cell: &ScoreCell, lang: ReportLanguage) -> Vec<String> {
         let texts = Texts::for_language(lang);
         let mut notes = departure_notes(cell, texts);
@@ -350,7 +334,8 @@ impl ScoreTable {
 
     /// Says which model has answered and which run a cell shows, where its row leaves that open.
     pub(super) fn identity_notes(&self, cell: &ScoreCell, texts: &Texts) -> Vec<String> {
-        let mut notes = self.twin_notes(cell, texts);
+        let twin_note = |twin: &Twin| fill(texts.answered_by.twin, &[&twin.reported, &twin.other_name]);
+        let mut notes: Vec<String> = cell.twins.iter().map(twin_note).collect();
         if self.columns[cell.column].differing.contains(&"answered-by") {
             notes.extend(texts.answered_by.notes(&cell.answered_by));
         }

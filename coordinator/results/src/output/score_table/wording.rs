@@ -143,7 +143,7 @@ impl ScoreTable {
     fn marks_of(&self, shown: &ShownCell<'_>, texts: &Texts) -> Vec<(char, &'static str)> {
         let cell = shown.own;
         let words = &texts.scores;
-        let has_model_warning = !self.twin_notes(cell, texts).is_empty()
+        let has_model_warning = !cell.twins.is_empty()
             || cell
                 .caveats
                 .iter()
