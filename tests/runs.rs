@@ -36,6 +36,7 @@ mod placebos;
 mod protocols;
 mod receiving;
 mod replaying;
+mod reporting;
 mod reproducing;
 mod sample_files;
 mod samples;

@@ -194,6 +194,20 @@ fn fetched_directory_matches_original() {
         fs::read(elsewhere.path().join("baseline_results.json")).unwrap(),
         fs::read(run_dir(&fleet).join("summary.json")).unwrap()
     );
+
+    let again = fleet.client_in(elsewhere.path(), &["fetch", "last"]);
+    assert!(
+        again.stderr.contains("the earlier copy is up to date"),
+        "{again:?}"
+    );
+    let program = elsewhere.run_dir().join("problem_002/final_solution.py");
+    let original = fs::read(&program).unwrap();
+    fs::write(&program, original.to_ascii_uppercase()).unwrap();
+    fs::remove_dir_all(elsewhere.run_dir().join("problem_003/round_0")).unwrap();
+    assert_code(&fleet.client_in(elsewhere.path(), &["fetch", "last"]), 0);
+    assert_eq!(files(&elsewhere.run_dir()), files(&run_dir(&fleet)));
+    assert_eq!(fs::read(&program).unwrap(), original);
+
     let report = fs::read(elsewhere.run_dir().join("REPORT.txt")).unwrap();
     let rebuilt = elsewhere.coordinator(&["report", elsewhere.run_dir().to_str().unwrap()]);
     assert_code(&rebuilt, 0);

@@ -6,17 +6,18 @@ use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
 use roundhouse_proto::RunId;
-use roundhouse_proto::wire::v1;
+use roundhouse_proto::wire::{HELD_DIGESTS_MAX, v1};
 
 use self::incoming::IncomingRunDir;
 use super::transfer::{FetchError, repeat_transfer};
 use super::{ControlPlaneClient, CoordinatorConnection};
+use roundhouse_results::files::run_dir::tree::TreeEntry;
 use roundhouse_results::files::summary::SUMMARY_FILE;
 
 /// The maximum size of a summary.
 const SUMMARY_BYTES_MAX: u64 = 1 << 30;
 
-/// Fetches all files of a run into a hidden directory in `output_dir`.
+/// Fetches all files of a run into a hidden directory in `output_dir`, except what the directory `copy` already has.
 ///
 /// # Errors
 /// Fails if the coordinator is unreachable, a received file is invalid, or a file cannot be written.
@@ -24,15 +25,30 @@ pub async fn fetch_all(
     client: &CoordinatorConnection,
     run: RunId,
     output_dir: &Path,
+    copy: Option<&Path>,
     bytes_max: u64,
 ) -> Result<IncomingRunDir, FetchError> {
+    let request = v1::FetchRequest {
+        run: run.into(),
+        under: String::new(),
+        held: copy.map(digests_in).unwrap_or_default(),
+    };
+
     let transfer = async || {
         let mut incoming = IncomingRunDir::begin(output_dir, bytes_max)?;
-        receive(client, run, "", |chunk| incoming.write_chunk(&chunk)).await?;
+        receive(client, request.clone(), |chunk| incoming.write_chunk(&chunk)).await?;
         incoming.finish()?;
         Ok(incoming)
     };
     repeat_transfer(transfer).await
+}
+
+/// Hashes the entries at the top of a copy. An entry that cannot be read gets no digest, so it is downloaded again.
+fn digests_in(copy: &Path) -> Vec<Bytes> {
+    let entries = TreeEntry::default().children(copy).unwrap_or_default();
+    let digests = entries.iter().filter_map(|entry| entry.digest(copy).ok());
+    let digests = digests.take(HELD_DIGESTS_MAX);
+    digests.map(|digest| Bytes::copy_from_slice(&digest.0)).collect()
 }
 
 /// Fetches the summary.json of a run.
@@ -57,9 +73,15 @@ async fn fetch_file_once(
     run: RunId,
     name: &'static str,
 ) -> Result<Bytes, FetchError> {
+    let request = v1::FetchRequest {
+        run: run.into(),
+        under: name.to_owned(),
+        held: Vec::new(),
+    };
+
     let mut whole = BytesMut::new();
     let mut total = None;
-    receive(client, run, name, |chunk| {
+    receive(client, request, |chunk| {
         let is_next = chunk.path == name
             && chunk.offset == whole.len() as u64
             && *total.get_or_insert(chunk.total_bytes) == chunk.total_bytes;
@@ -84,14 +106,9 @@ async fn fetch_file_once(
 
 async fn receive(
     client: &CoordinatorConnection,
-    run: RunId,
-    under: &str,
+    request: v1::FetchRequest,
     mut take: impl FnMut(v1::FileChunk) -> Result<(), FetchError>,
 ) -> Result<(), FetchError> {
-    let request = v1::FetchRequest {
-        run: run.into(),
-        under: under.to_owned(),
-    };
     let mut chunks = client.call(ControlPlaneClient::fetch, request).await?;
 
     while let Some(chunk) = chunks.message().await.map_err(|status| client.error(&status))? {

@@ -1,7 +1,7 @@
 //! `coordinator fetch RUN`: downloads a run directory, or all those of an experiment.
 //!
 //! Files are staged in a hidden directory until the download is complete. [`place`] then renames that directory, or
-//! merges the files into an earlier download of the same run.
+//! merges the files into an earlier download of the same run. What that earlier download already has is not sent again.
 
 mod experiment;
 pub mod place;
@@ -90,19 +90,20 @@ async fn fetch_into(
     bytes_max: u64,
     working_dir: &Path,
 ) -> anyhow::Result<PathBuf> {
-    let incoming = fetch_all(client, run.run, output_dir, bytes_max).await?;
-    if incoming.files == 0 {
+    let name = dir_name(run);
+    let copy = place::find_copy(output_dir, &name, run.run);
+    let incoming = fetch_all(client, run.run, output_dir, copy.as_deref(), bytes_max).await?;
+    if incoming.files == 0 && copy.is_none() {
         bail!("run {} has no files yet", brief(run.run));
     }
-
-    let has_summary = incoming.path().join(SUMMARY_FILE).exists();
-    let (path, placed) = place::place(&incoming, output_dir, &dir_name(run), run.run)?;
+    let (path, placed) = place::place(&incoming, copy.as_deref(), output_dir, &name, run.run)?;
 
     print(&format!("{}\n", path.display()))?;
     let files = counted(incoming.files, "file");
     let bytes = incoming.bytes;
     match placed {
         PlacementOutcome::New => note!("{files}, {bytes} bytes"),
+        PlacementOutcome::Updated if incoming.files == 0 => note!("the earlier copy is up to date"),
         PlacementOutcome::Updated => note!("{files}, {bytes} bytes; updated the earlier copy"),
         PlacementOutcome::Own => note!("this is the coordinator's own run directory; nothing to download"),
     }
@@ -111,7 +112,7 @@ async fn fetch_into(
 
     if stage::read(&path).is_some() {
         note!("a later stage has no score, so its summary is not saved in the working directory");
-    } else if has_summary {
+    } else if path.join(SUMMARY_FILE).exists() {
         let copy = ResultsCopy::new(working_dir.to_owned());
         copy.write_from(&path);
         if let Some(copy) = crate::console::messages::name_of_copy(&copy) {

@@ -1,5 +1,6 @@
 //! `coordinator report RUN_DIR`: regenerates a run's reports from its stored state. The new reports are identical to
-//! the originals. If the state cannot be opened, only REPORT.txt is regenerated, using summary.json.
+//! the originals. If the state cannot be opened, only REPORT.txt is regenerated, using summary.json. Nothing
+//! is written if the files are current.
 
 use std::path::{Path, PathBuf};
 
@@ -46,7 +47,14 @@ pub struct ReportArgs {
 pub fn run(args: &ReportArgs) -> anyhow::Result<()> {
     let run_dir = one_run(&args.run_dir)?;
 
-    let mut report = rebuild(&run_dir)?;
+    let current = match args.files {
+        Some(_) => None,
+        None => RunDir::open(&run_dir)?.current_report(),
+    };
+    let mut report = match current {
+        Some(report) => report,
+        None => rebuild(&run_dir)?,
+    };
     if args.lang.is_some() {
         report = report_of_bytes(&read_summary(&run_dir)?, args.lang)?;
     }

@@ -3739,6 +3739,10 @@ pub struct FetchRequest {
     /// Restricts the reply to this file, or to the files under this path; empty for all files.
     #[prost(string, tag = "2")]
     pub under: ::prost::alloc::string::String,
+    /// The digests of the files and directories at the top of the client's copy, at most 25,000. Each covers paths and
+    /// contents. The reply leaves out those for which the coordinator computes the same digest.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub held: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// A piece of a file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -35,6 +35,8 @@ pub const TEMPLATES_MAX: usize = 64;
 pub const CHUNK_MAX_BYTES: usize = 256 << 10;
 /// The maximum number of digests in one blob request.
 pub const DIGESTS_MAX: usize = 1_024;
+/// The maximum number of digests with which a client describes its copy of a run directory.
+pub const HELD_DIGESTS_MAX: usize = 25_000;
 /// The maximum sampling temperature. Model servers enforce far lower limits.
 pub const TEMPERATURE_MAX: f64 = 100.0;
 /// The maximum number of stop sequences per run, and per problem.

@@ -9,6 +9,8 @@ pub(crate) mod directory;
 pub mod error;
 pub mod name;
 mod problem_reader;
+mod seal;
+pub mod tree;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -154,7 +156,7 @@ impl RunDir {
         self.write(vec![(HTML_REPORT_FILE.to_owned(), page.into())])
     }
 
-    /// Sets the directory's modification time to now.
+    /// Sets the directory's modification time to now, which breaks its [seal](Self::is_sealed).
     ///
     /// # Errors
     /// Fails if the operating system rejects the update.

@@ -103,6 +103,7 @@ impl RunDir {
         batch.finish()?;
 
         self.touch()?;
+        self.seal();
         Ok(reports.readable)
     }
 

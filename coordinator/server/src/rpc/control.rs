@@ -483,13 +483,13 @@ impl control_plane_server::ControlPlane for ControlService {
     }
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
-        let v1::FetchRequest { run, under } = request.into_inner();
-        let run = parse_run_id(FieldReader::new("FetchRequest"), &run)?;
+        let request = request.into_inner();
+        let run = parse_run_id(FieldReader::new("FetchRequest"), &request.run)?;
         self.wait_for_reports(run).await?;
 
         let dir = self.registry.dir_of(run).ok_or_else(|| unknown(run))?;
         let guards = (self.stream_permit()?, self.activity.begin());
-        let files = fetch::files(dir, under, guards).await?;
+        let files = fetch::files(dir, request, guards).await?;
         Ok(Response::new(Box::pin(files)))
     }
 }

@@ -11,14 +11,13 @@ use roundhouse_proto::wire::{CHUNK_MAX_BYTES, v1};
 use uuid::Uuid;
 
 use crate::client::transfer::FetchError;
+use roundhouse_results::files::run_dir::tree::LEVELS_MAX;
 use roundhouse_results::files::run_dir::{name, remove_unfinished};
 
 /// The name prefix of the hidden directory.
 const HIDDEN_PREFIX: &str = ".fetching-";
 /// The maximum number of files in a run: twenty for each sample of the largest one.
 pub(crate) const FILES_MAX: u64 = 40_000_000;
-/// The maximum number of path components. A run uses up to four: problem, sample, round and file.
-const PARTS_MAX: usize = 8;
 /// The maximum length of a path, in bytes.
 const PATH_BYTES_MAX: usize = 1_024;
 
@@ -156,7 +155,7 @@ fn write_error(path: &Path) -> impl FnOnce(io::Error) -> FetchError {
 /// Checks that a path is relative and has no `..` or hidden components.
 fn checked(path: &str) -> Result<&Path, FetchError> {
     let is_fine = path.len() <= PATH_BYTES_MAX
-        && path.split('/').count() <= PARTS_MAX
+        && path.split('/').count() <= LEVELS_MAX
         && path.split('/').all(|part| name::check(part).is_ok());
     if is_fine {
         return Ok(Path::new(path));

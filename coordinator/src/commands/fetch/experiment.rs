@@ -77,8 +77,9 @@ async fn fetch_run(
         return Ok(usual);
     }
 
-    let incoming = fetch_all(client, run.run, dir, bytes_max).await?;
-    let (path, _) = place::place(&incoming, dir, &name, run.run)?;
+    let copy = place::find_copy(dir, &name, run.run);
+    let incoming = fetch_all(client, run.run, dir, copy.as_deref(), bytes_max).await?;
+    let (path, _) = place::place(&incoming, copy.as_deref(), dir, &name, run.run)?;
     Ok(path)
 }
 

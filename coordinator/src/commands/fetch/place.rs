@@ -33,12 +33,20 @@ pub enum PlacementOutcome {
     Own,
 }
 
-/// Moves a downloaded directory into `output_dir` and returns its final path.
+/// Returns the directory in `output_dir` that already holds files of `run`, if a download would go there.
+pub fn find_copy(output_dir: &Path, name: &str, run: RunId) -> Option<PathBuf> {
+    let (path, placed) = destinations(output_dir, name, run).next()?;
+    (placed != PlacementOutcome::New).then_some(path)
+}
+
+/// Moves a downloaded directory into `output_dir` and returns its final path. If the download has left out what `copy`
+/// has, only `copy` can take it.
 ///
 /// # Errors
-/// Fails if a file cannot be moved or if every candidate name is taken.
+/// Fails if a file cannot be moved, if every candidate name is taken, or if `copy` is gone.
 pub fn place(
     incoming: &IncomingRunDir,
+    copy: Option<&Path>,
     output_dir: &Path,
     name: &str,
     run: RunId,
@@ -46,15 +54,12 @@ pub fn place(
     let marker = incoming.path().join(MARKER);
     fs::write(&marker, format!("{run}\n")).map_err(|source| RunDirError::write(&marker, source))?;
 
-    let first = output_dir.join(name);
-    for number in 1..=NAMES_MAX {
-        let path = match number {
-            1 => first.clone(),
-            _ => output_dir.join(format!("{name}_{number}")),
-        };
-        let Some(placed) = placement(&path, run) else {
-            continue;
-        };
+    for (path, placed) in destinations(output_dir, name, run) {
+        if let Some(copy) = copy
+            && (path != copy || placed == PlacementOutcome::New)
+        {
+            return Err(RunDirError::write(copy, io::ErrorKind::NotFound));
+        }
 
         match placed {
             PlacementOutcome::Own => {}
@@ -72,7 +77,25 @@ pub fn place(
         return Ok((path, placed));
     }
 
-    Err(RunDirError::Taken { path: first })
+    Err(RunDirError::Taken {
+        path: output_dir.join(name),
+    })
+}
+
+/// Returns the paths that could take a download of `run`, the best first, each with the outcome of moving it there.
+fn destinations(
+    output_dir: &Path,
+    name: &str,
+    run: RunId,
+) -> impl Iterator<Item = (PathBuf, PlacementOutcome)> {
+    (1..=NAMES_MAX).filter_map(move |number| {
+        let path = match number {
+            1 => output_dir.join(name),
+            _ => output_dir.join(format!("{name}_{number}")),
+        };
+        let placed = placement(&path, run)?;
+        Some((path, placed))
+    })
 }
 
 /// Whether `path` is the coordinator's own directory `original`, and not a download under the same path on another host.

@@ -27,7 +27,7 @@ use crate::files::superseded;
 /// The maximum number of files and directories that a batch keeps open, well below the per-process limit. A larger
 /// batch is flushed in several groups.
 const OPEN_MAX: usize = 256;
-/// A batch with at least this many files syncs the entire file system instead of each file.
+/// A batch with at least this many files or directories syncs the entire file system instead of each of them.
 const WITH_FILE_SYSTEM_MIN: usize = 32;
 /// The amount of unwritten data above which a host counts as busy.
 const UNWRITTEN_BYTES_MAX: u64 = 32 << 20;
@@ -137,7 +137,7 @@ impl FileBatch {
         let unnamed = std::mem::take(&mut self.unnamed);
         let directories = std::mem::take(&mut self.directories);
 
-        if unnamed.len() >= WITH_FILE_SYSTEM_MIN && is_host_idle() {
+        if unnamed.len().max(directories.len()) >= WITH_FILE_SYSTEM_MIN && is_host_idle() {
             self.root.sync_file_system()?;
             unnamed.into_iter().try_for_each(StagedFile::rename)?;
             return self.root.sync_file_system();

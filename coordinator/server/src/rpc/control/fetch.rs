@@ -1,45 +1,53 @@
 //! Sends the files of a run directory to a client.
 //!
 //! Files are sorted by path and sent in chunks. They are only ever replaced atomically, so the client receives a
-//! consistent version of each. A transfer holds only a few directory listings and one chunk in memory. Symbolic links
-//! and hidden files, such as a run's state, are not sent.
+//! consistent version of each. A transfer holds only a few directory listings and one batch of chunks in memory. It leaves
+//! out the files and directories at the top that the client already has.
 
-use std::fs::{self, File};
+use std::collections::BTreeSet;
+use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use futures_util::{Stream, stream};
-use roundhouse_proto::wire::{CHUNK_MAX_BYTES, FieldReader, v1};
+use futures_util::{Stream, TryStreamExt as _, stream};
+use roundhouse_proto::Digest;
+use roundhouse_proto::wire::{CHUNK_MAX_BYTES, FieldReader, HELD_DIGESTS_MAX, v1};
 use roundhouse_results::files::run_dir::name;
+use roundhouse_results::files::run_dir::tree::{LEVELS_MAX, TreeEntry};
 use roundhouse_runtime::rpc::invalid;
-use rustix::fs::{Mode, OFlags};
 use tonic::Status;
 
 use crate::rpc::blobs::blocking;
 
-/// The maximum directory depth. A run directory has three levels.
-const LEVELS_MAX: usize = 8;
+/// The maximum number of steps of a transfer in one blocking task. Starting a task costs more than reading a small file.
+const BATCH_STEPS_MAX: usize = 64;
 /// The maximum length of the path in a request, in bytes.
 const UNDER_MAX_BYTES: usize = 4_096;
 
-/// Streams, in chunks, the files in `dir` that are at or below the path `under`. The stream keeps `guards` alive.
+/// Streams, in chunks, the files in `dir` that `request` asks for. The stream keeps `guards` alive.
 pub(super) async fn files<G: Send + 'static>(
     dir: PathBuf,
-    under: String,
+    request: v1::FetchRequest,
     guards: G,
 ) -> Result<impl Stream<Item = Result<v1::FileChunk, Status>> + Send, Status> {
-    let transfer = blocking(move || DirectoryTransfer::below(dir, &under)).await?;
-    Ok(stream::try_unfold(
-        (transfer, guards),
-        |(mut transfer, guards)| async move {
-            let (transfer, chunk) = blocking(move || {
-                let chunk = transfer.next_chunk()?;
-                Ok((transfer, chunk))
-            })
-            .await?;
-            Ok(chunk.map(|chunk| (chunk, (transfer, guards))))
-        },
-    ))
+    let transfer = blocking(move || DirectoryTransfer::new(dir, &request)).await?;
+
+    let batches = stream::try_unfold((transfer, guards), |(mut transfer, guards)| async move {
+        if transfer.is_finished() {
+            return Ok::<_, Status>(None);
+        }
+
+        let (transfer, chunks) = blocking(move || {
+            let chunks = transfer.next_batch()?;
+            Ok((transfer, chunks))
+        })
+        .await?;
+        Ok(Some((
+            stream::iter(chunks.into_iter().map(Ok)),
+            (transfer, guards),
+        )))
+    });
+    Ok(batches.try_flatten())
 }
 
 /// A file that is being sent.
@@ -52,20 +60,15 @@ struct OpenFile {
 
 impl OpenFile {
     /// Opens a file. Returns `None` if it was removed after being listed, or is not a regular file.
-    fn open(root: &Path, path: String) -> Result<Option<Self>, Status> {
-        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
-        let file = match rustix::fs::open(root.join(&path), flags, Mode::empty()) {
-            Ok(file) => File::from(file),
-            Err(rustix::io::Errno::NOENT | rustix::io::Errno::LOOP) => return Ok(None),
-            Err(error) => return Err(unreadable(&path, &error.into())),
-        };
-
-        let metadata = file.metadata().map_err(|error| unreadable(&path, &error))?;
-        Ok(metadata.is_file().then_some(Self {
-            path,
+    fn open(root: &Path, entry: TreeEntry) -> Result<Option<Self>, Status> {
+        let opened = entry
+            .open(root)
+            .map_err(|error| unreadable(&entry.path, &error))?;
+        Ok(opened.map(|(file, total_bytes)| Self {
+            path: entry.path,
             file,
             offset: 0,
-            total_bytes: metadata.len(),
+            total_bytes,
         }))
     }
 
@@ -92,20 +95,18 @@ impl OpenFile {
 /// Walks the files in a directory tree, sorted by path.
 struct DirectoryTransfer {
     root: PathBuf,
-    /// The unvisited entries of the open directories, each with its depth. The last entry is visited next.
-    pending: Vec<(usize, WalkEntry)>,
+    /// The digests of the entries that the client has.
+    held: BTreeSet<Digest>,
+    /// The unvisited entries of the open directories. The last entry is visited next.
+    pending: Vec<TreeEntry>,
     open: Option<OpenFile>,
 }
 
-struct WalkEntry {
-    /// The path relative to the root.
-    path: String,
-    is_dir: bool,
-}
-
 impl DirectoryTransfer {
-    fn below(root: PathBuf, under: &str) -> Result<Self, Status> {
+    fn new(root: PathBuf, request: &v1::FetchRequest) -> Result<Self, Status> {
+        let under = &request.under;
         let parts = split_requested_path(under)?;
+        let held = held_digests(request)?;
         if !root.is_dir() {
             return Err(Status::not_found(format!(
                 "the run directory `{}` no longer exists",
@@ -114,49 +115,77 @@ impl DirectoryTransfer {
         }
 
         let missing = || Status::not_found(format!("the run directory has no `{under}`"));
-        let mut entry = WalkEntry {
-            path: String::new(),
-            is_dir: true,
-        };
+        let mut entry = TreeEntry::default();
         for part in parts {
-            if !entry.is_dir {
-                return Err(missing());
-            }
-            entry = look_up(&root, joined(&entry.path, part)).ok_or_else(missing)?;
+            entry = entry.child(&root, part).ok_or_else(missing)?;
         }
 
-        let pending = if entry.is_dir {
-            list(&root, &entry.path, 1)?
-        } else {
-            vec![(1, entry)]
-        };
         Ok(Self {
             root,
-            pending,
+            held,
+            pending: vec![entry],
             open: None,
         })
     }
 
-    fn next_chunk(&mut self) -> Result<Option<v1::FileChunk>, Status> {
-        loop {
+    fn is_finished(&self) -> bool {
+        self.pending.is_empty() && self.open.is_none()
+    }
+
+    /// Returns the next chunks. There may be none, although the transfer is not finished.
+    fn next_batch(&mut self) -> Result<Vec<v1::FileChunk>, Status> {
+        let mut chunks = Vec::new();
+        let mut bytes = 0;
+
+        for _ in 0..BATCH_STEPS_MAX {
             if let Some(mut open) = self.open.take() {
                 let chunk = open
                     .next_chunk()
                     .map_err(|error| unreadable(&open.path, &error))?;
                 self.open = (open.offset < open.total_bytes).then_some(open);
-                return Ok(Some(chunk));
+                bytes += chunk.data.len();
+                chunks.push(chunk);
+            } else if let Some(entry) = self.pending.pop() {
+                self.visit(entry)?;
             }
 
-            let Some((level, WalkEntry { path, is_dir })) = self.pending.pop() else {
-                return Ok(None);
-            };
-            if !is_dir {
-                self.open = OpenFile::open(&self.root, path)?;
-            } else if level < LEVELS_MAX {
-                self.pending.extend(list(&self.root, &path, level + 1)?);
+            if bytes >= CHUNK_MAX_BYTES {
+                break;
             }
         }
+        Ok(chunks)
     }
+
+    /// Opens a file or lists a directory, unless the client has it.
+    fn visit(&mut self, entry: TreeEntry) -> Result<(), Status> {
+        let may_be_held = entry.is_at_top() && !self.held.is_empty();
+        if may_be_held
+            && entry
+                .digest(&self.root)
+                .is_ok_and(|digest| self.held.contains(&digest))
+        {
+            return Ok(());
+        }
+
+        if entry.is_file {
+            self.open = OpenFile::open(&self.root, entry)?;
+        } else {
+            let children = entry.children(&self.root);
+            self.pending
+                .extend(children.map_err(|error| unreadable(&entry.path, &error))?);
+        }
+        Ok(())
+    }
+}
+
+fn held_digests(request: &v1::FetchRequest) -> Result<BTreeSet<Digest>, Status> {
+    let fields = FieldReader::new("FetchRequest");
+    fields
+        .bounded("held", request.held.len(), HELD_DIGESTS_MAX, "entries")
+        .map_err(invalid)?;
+
+    let digests = request.held.iter().map(|bytes| fields.digest("held", bytes));
+    digests.collect::<Result<_, _>>().map_err(invalid)
 }
 
 /// Validates the path in a request, and returns its parts.
@@ -178,51 +207,6 @@ fn split_requested_path(under: &str) -> Result<Vec<&str>, Status> {
     Ok(parts)
 }
 
-/// Returns the entries of a directory in reverse order, each paired with `level`.
-fn list(root: &Path, path: &str, level: usize) -> Result<Vec<(usize, WalkEntry)>, Status> {
-    let entries = match fs::read_dir(root.join(path)) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(unreadable(path, &error)),
-    };
-
-    let mut listed = Vec::new();
-    for entry in entries {
-        let entry = entry.map_err(|error| unreadable(path, &error))?;
-        // All files in a run directory have UTF-8 names.
-        if let Some(name) = entry.file_name().to_str()
-            && name::check(name).is_ok()
-            && let Some(child) = look_up(root, joined(path, name))
-        {
-            listed.push((level, child));
-        }
-    }
-
-    // Sort a directory as if its name ended in `/`, so that the order matches that of the full file paths.
-    listed.sort_by_cached_key(|(_, entry)| {
-        let suffix = if entry.is_dir { "/" } else { "" };
-        std::cmp::Reverse(format!("{}{suffix}", entry.path))
-    });
-    Ok(listed)
-}
-
-fn joined(path: &str, name: &str) -> String {
-    if path.is_empty() {
-        name.to_owned()
-    } else {
-        format!("{path}/{name}")
-    }
-}
-
-/// Returns the entry for a regular file or directory, or `None` for anything else, such as a symbolic link.
-fn look_up(root: &Path, path: String) -> Option<WalkEntry> {
-    let kind = fs::symlink_metadata(root.join(&path)).ok()?.file_type();
-    (kind.is_file() || kind.is_dir()).then(|| WalkEntry {
-        path,
-        is_dir: kind.is_dir(),
-    })
-}
-
 fn unreadable(path: &str, error: &io::Error) -> Status {
     Status::unavailable(format!("cannot read `{path}` of the run directory: {error}"))
 }
@@ -231,9 +215,9 @@ fn unreadable(path: &str, error: &io::Error) -> Status {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
+    use std::fs;
     use std::os::unix::fs::symlink;
 
-    use futures_util::TryStreamExt;
     use tonic::Code;
 
     use super::*;
@@ -262,7 +246,15 @@ mod tests {
     }
 
     async fn fetch(root: &Path, under: &str) -> Result<Vec<v1::FileChunk>, Code> {
-        let files = files(root.to_owned(), under.to_owned(), ()).await;
+        let request = v1::FetchRequest {
+            under: under.to_owned(),
+            ..v1::FetchRequest::default()
+        };
+        reply_to(root, request).await
+    }
+
+    async fn reply_to(root: &Path, request: v1::FetchRequest) -> Result<Vec<v1::FileChunk>, Code> {
+        let files = files(root.to_owned(), request, ()).await;
         let files = files.map_err(|status| status.code())?;
         files.try_collect().await.map_err(|status| status.code())
     }
@@ -285,6 +277,45 @@ mod tests {
         assert_eq!(paths(&root, "a/round_0").await.unwrap(), all[3..4]);
         assert_eq!(paths(&root, "a.txt").await.unwrap(), all[1..2]);
         assert_eq!(paths(&root, "empty").await.unwrap(), Vec::<String>::new());
+    }
+
+    #[tokio::test]
+    async fn only_entries_that_differ_are_sent() {
+        type Change = fn(&Path);
+        let changes: [(Change, &[&str]); 6] = [
+            (|_| {}, &[]),
+            (|root| fs::write(root.join("a.txt"), "A.TXT").unwrap(), &["a.txt"]),
+            (|root| fs::write(root.join("new"), "").unwrap(), &["new"]),
+            (
+                |root| fs::write(root.join("a.b/y"), "").unwrap(),
+                &["a.b/x", "a.b/y"],
+            ),
+            (
+                |root| fs::rename(root.join("a.b/x"), root.join("a.b/y")).unwrap(),
+                &["a.b/y"],
+            ),
+            (
+                |root| fs::write(root.join("a/round_0/code.py"), "edited").unwrap(),
+                &["a/code.py", "a/round_0/code.py"],
+            ),
+        ];
+
+        for (change, expected) in changes {
+            let temp = run_dir();
+            let root = temp.path().join("run");
+            let top = TreeEntry::default().children(&root).unwrap();
+            let digest = |entry: &TreeEntry| entry.digest(&root).unwrap().0.to_vec().into();
+            let request = v1::FetchRequest {
+                held: top.iter().map(digest).collect(),
+                ..v1::FetchRequest::default()
+            };
+
+            change(&root);
+            let chunks = reply_to(&root, request).await.unwrap();
+
+            let sent: Vec<&str> = chunks.iter().map(|chunk| chunk.path.as_str()).collect();
+            assert_eq!(sent, expected);
+        }
     }
 
     #[tokio::test]
@@ -351,15 +382,12 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("console.log");
         fs::write(&path, "one\n").unwrap();
-        let mut open = OpenFile::open(temp.path(), "console.log".to_owned())
-            .unwrap()
-            .unwrap();
+        let log = TreeEntry::default().child(temp.path(), "console.log").unwrap();
+        let mut open = OpenFile::open(temp.path(), log.clone()).unwrap().unwrap();
         fs::write(&path, "one\ntwo\n").unwrap();
         let chunk = open.next_chunk().unwrap();
         assert_eq!((chunk.total_bytes, &chunk.data[..]), (4, &b"one\n"[..]));
-        let mut open = OpenFile::open(temp.path(), "console.log".to_owned())
-            .unwrap()
-            .unwrap();
+        let mut open = OpenFile::open(temp.path(), log.clone()).unwrap().unwrap();
         fs::write(&path, "one\n").unwrap();
         assert!(open.next_chunk().is_err());
     }

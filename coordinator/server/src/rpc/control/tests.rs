@@ -248,6 +248,7 @@ async fn stream_ends_after_final_reports() {
     let request = v1::FetchRequest {
         run: spec.run.into(),
         under: String::new(),
+        held: Vec::new(),
     };
     let mut files = bench.control.fetch(request).await.unwrap().into_inner();
     let mut fetched = BTreeMap::<String, Vec<u8>>::new();
@@ -410,7 +411,11 @@ async fn fetch_waits_for_reports_of_cancelled_run() {
     };
     bench.control.cancel(cancel).await.unwrap();
     let under = "summary.json".to_owned();
-    let request = v1::FetchRequest { run, under };
+    let request = v1::FetchRequest {
+        run,
+        under,
+        held: Vec::new(),
+    };
     let mut files = bench.control.fetch(request).await.unwrap().into_inner();
     let chunk = files.message().await.unwrap().unwrap();
     assert_eq!(chunk.path, "summary.json");
@@ -476,6 +481,7 @@ async fn unknown_run_returns_not_found() {
             .fetch(v1::FetchRequest {
                 run: run.clone(),
                 under: String::new(),
+                held: Vec::new(),
             })
             .await
             .err(),
@@ -546,6 +552,7 @@ async fn single_run_coordinator_rejects_submissions() {
     let request = v1::FetchRequest {
         run: run.into(),
         under: "console.log".to_owned(),
+        held: Vec::new(),
     };
     let mut files = control.fetch(request).await.unwrap().into_inner();
     let chunk = files.message().await.unwrap().unwrap();

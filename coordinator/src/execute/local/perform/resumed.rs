@@ -60,6 +60,10 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
     let run_dir = RunDir::open(path)?;
     let data_dir = state_dir_of(path)?;
     let mut state = PersistentState::open(&data_dir)?;
+    // From here on, the state may be newer than the reports.
+    if run_dir.is_sealed() {
+        run_dir.touch()?;
+    }
     new_rules::finish_change(&mut state)?;
     let changed_spec = new_rules::changed_spec(run.request, path, &state)?;
     let stages = unpause(run, &mut state.stored.runs);

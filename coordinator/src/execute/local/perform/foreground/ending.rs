@@ -204,7 +204,10 @@ impl<W: Write> ForegroundRun<'_, W> {
 
     pub(super) fn done(&mut self, summary: &RunSummary, copy: Option<&str>) -> anyhow::Result<ExitCode> {
         let figures = self.print_end(summary, copy);
-        self.run_dir.touch()?;
+        // A sealed directory has just got its reports, and with them its time.
+        if !self.run_dir.is_sealed() {
+            self.run_dir.touch()?;
+        }
 
         if self.run.part.is_none()
             && let Some(name) = first_failed(summary)
