@@ -92,7 +92,7 @@ impl TreeEntry {
         };
 
         let metadata = file.metadata()?;
-        Ok(metadata.is_file().then(|| (file, metadata.len())))
+        Ok(metadata.is_file().then_some((file, metadata.len())))
     }
 
     /// Hashes the paths and the contents of this file, or of the files below this directory.
