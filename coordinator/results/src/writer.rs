@@ -8,6 +8,7 @@
 mod backlog;
 pub(crate) mod report_builder;
 mod reports;
+mod seal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

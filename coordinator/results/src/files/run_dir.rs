@@ -9,7 +9,6 @@ pub(crate) mod directory;
 pub mod error;
 pub mod name;
 mod problem_reader;
-mod seal;
 pub mod tree;
 
 use std::fs;

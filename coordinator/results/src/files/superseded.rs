@@ -10,7 +10,7 @@ use bytes::Bytes;
 use roundhouse_core::run::{RunSpec, SUPERSEDED_MAX};
 
 /// The name of the file.
-pub(super) const SUPERSEDED_FILE: &str = "superseded.json";
+pub(crate) const SUPERSEDED_FILE: &str = "superseded.json";
 /// No more of the file is read.
 const FILE_BYTES_MAX: u64 = 64 * SUPERSEDED_MAX as u64;
 

@@ -10,13 +10,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::SystemTime;
 
-use super::RunDir;
-use super::name::{self, ARCHIVE_FILE};
-use super::tree::LEVELS_MAX;
 use crate::files::checkpoint::CHECKPOINT_FILE;
 use crate::files::evaluation::EVALUATION_FILE;
 use crate::files::ledger::LEDGER_FILE;
 use crate::files::overview::OVERVIEW_FILE;
+use crate::files::run_dir::RunDir;
+use crate::files::run_dir::name::{self, ARCHIVE_FILE};
+use crate::files::run_dir::tree::LEVELS_MAX;
 use crate::files::session::{HISTORY_FILE, STATEMENT_FILE, TRANSCRIPT_FILE};
 use crate::files::stage::STAGE_FILE;
 use crate::files::summary::SUMMARY_FILE;
@@ -43,7 +43,7 @@ type FileTime = (i64, i64);
 
 impl RunDir {
     /// Seals the directory, unless its files belong to another user or its file system stores no times.
-    pub(crate) fn seal(&self) {
+    pub(super) fn seal(&self) {
         let now = SystemTime::now();
         let files = SEALED_FILES.iter().map(|name| self.path().join(name));
 
