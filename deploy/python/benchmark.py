@@ -7,12 +7,14 @@
   step      a training step of real answers, beside verl; needs `--step-data`, a directory with clones of
             https://github.com/ShuyinOuyang/LLM-is-a-box-of-chocolate (23d9172) for the answers, and
             https://github.com/zaiyichen0411/MapCoder-Reproduction (52084c7) for the tests
+  core      the rewards that one core gives each second, with and without programs that time out, beside verl;
+            judges a quarter of the answers of `step`; needs `--step-data`, and `taskset -c 0` before the command
 
-verl's reward first checks whether an answer passes, and `step` times that check. For partial credit, verl then
-runs ten tests of a failed answer again, for up to 10 s each. `--whole-reward` adds a row that includes them.
+verl's reward first checks whether an answer passes, and `step` and `core` time that check. For partial credit, verl
+then runs ten tests of a failed answer again, for up to 10 s each. `--whole-reward` adds a row that includes them.
 In that row, verl also accepts a wrong answer that passes those ten tests.
 
-The Python needs `roundhouse-bench`, and verl for `light` and `step`. `--without-torch` loads
+The Python needs `roundhouse-bench`, and verl for `light`, `step` and `core`. `--without-torch` loads
 only verl's reward, which then forks much faster than in a trainer; numpy and `pip install --no-deps verl` are
 enough for that. verl runs the programs without a sandbox, so use a machine that you can discard.
 """
@@ -53,6 +55,8 @@ LARGE_ROW_MB = 4
 ANSWERS_EACH = 16
 STEP_PROBLEMS = 32
 STEP_SEED = 0
+# `core` takes every fourth answer of a step.
+CORE_STRIDE = 4
 VERL_LIMIT_S = 5
 VERL_MEMORY_BYTES = 4 << 30
 # The log filter that shows overtime and repetitions.
@@ -284,6 +288,35 @@ def print_step(answers: list[str], tests: list[str], peers: dict[str, Callable[[
         print(f"| {name} | {their_s:.1f} s | {their_s / our_s:.1f}x | {counts} |", flush=True)
 
 
+def print_core(answers: list[str], tests: list[str]) -> None:
+    """The client, the judge and all programs share one core."""
+    pairs = list(zip(map(code_of, answers), tests))[::CORE_STRIDE]
+    start_judge()
+
+    print(f"\nRewards each second on one core, with a time limit of {VERL_LIMIT_S} s:\n")
+    print("| answers | number | pass | time out | Roundhouse | verl's first check | speed | verdicts that differ |")
+    print("|---" * 8 + "|")
+    results = print_rates("all", pairs)
+    print_rates("without those that time out", [pair for pair, it in zip(pairs, results) if not it["time_limit"]])
+
+
+def print_rates(name: str, pairs: list[tuple[str, str]]) -> list[dict[str, float]]:
+    """Prints a row for pairs of a program and its tests, and returns our metrics for each pair."""
+    answers = [new_answer(code) for code, _ in pairs]
+    tests = [own for _, own in pairs]
+    reward = CodeReward(time_limit=f"{VERL_LIMIT_S}s")
+    our_s, ours = timed(lambda: reward.score_with_metrics(answers, tests))
+    their_s, theirs = time_verl(verl_first_check, answers, tests, 1)
+
+    count = len(pairs)
+    passed, timeouts = (sum(int(it[key]) for it in ours) for key in ("accepted", "time_limit"))
+    disputed = sum(our["accepted"] != their for our, their in zip(ours, theirs))
+    counts = f"{count} | {passed} | {timeouts} ({timeouts / count:.1%})"
+    rates = f"{count / our_s:.1f} | {count / their_s:.1f} | {their_s / our_s:.2f}x"
+    print(f"| {name} | {counts} | {rates} | {disputed} |", flush=True)
+    return ours
+
+
 def print_light(shared: Path) -> None:
     groups = light_groups(shared / "data")
     print("\n| programs | number | tests each | calls | Roundhouse | verl | speed |\n" + "|---" * 7 + "|")
@@ -306,6 +339,7 @@ def main() -> None:
         "large": print_large,
         "light": lambda: print_light(arguments.shared),
         "step": lambda: print_step(*read_step(arguments.step_data), peers),
+        "core": lambda: print_core(*read_step(arguments.step_data)),
     }
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter, allow_abbrev=False
@@ -319,11 +353,11 @@ def main() -> None:
     os.environ["ROUNDHOUSE_LOG"] = TIMEOUT_LOG
     if arguments.whole_reward:
         peers["its whole reward"] = verl_reward
-    data = {"light": arguments.shared, "step": arguments.step_data}
+    data = {"light": arguments.shared, "step": arguments.step_data, "core": CORES == 1 and arguments.step_data}
     possible = [name for name in parts if name not in data or data[name]]
     chosen = set(arguments.parts or possible)
     if not chosen.issubset(possible):
-        parser.error("the part `light` needs SHARED, and `step` needs `--step-data`")
+        parser.error("the part `light` needs SHARED, `step` needs `--step-data`, and `core` also needs `taskset -c 0`")
     verl = f"verl {metadata.version('verl')}, " if chosen & data.keys() else ""
     print(f"{verl}Python {sys.version.split()[0]}, {CORES} cores")
     for name, part in parts.items():
