@@ -34,7 +34,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from everyday_parts import inputs, model
-from everyday_parts.cases import PARTS, Part
+from everyday_parts.cases import JUDGE, PARTS, Part
 from everyday_parts.clock import ChildClock
 from everyday_parts.place import Place
 
@@ -44,9 +44,9 @@ GROWTH_MAX = 14
 # A difference from the start-up counts as at least this share of the start-up, and at least this time.
 NOISE_SHARE = 0.15
 NOISE_SECONDS = 0.001
-# The best round counts. No further round begins once a case has taken this time.
-ROUNDS_MAX = 5
-ROUNDS_SECONDS_MAX = 0.7
+# The best round counts. The first one may fill a cache, so every size needs a second one.
+ROUNDS_MIN, ROUNDS_MAX = 2, 5
+ROUNDS_SECONDS_MAX = 0.5
 PROBLEMS_OF_EACH_RUN = 5
 
 
@@ -104,7 +104,7 @@ class Bench(NamedTuple):
                 columns.append([best_time(partial(place.time_case, it), it.is_single) for it in cases])
                 if size == sizes[-1]:
                     scripts = {case.plain for case in cases}
-                    plain_seconds = {it: best_time(partial(place.time_plain, it)) for it in scripts}
+                    plain_seconds = {it: best_time(partial(place.time_plain, it), it == JUDGE) for it in scripts}
 
         for case, *seconds in zip(cases, *columns):
             yield Row(case.name, part.unit, sizes, seconds, plain_seconds[case.plain])
@@ -128,9 +128,12 @@ class Bench(NamedTuple):
                 yield place
 
 
-def best_time(timed: Callable[[], float], is_single: bool = False) -> float:
-    times = [timed()]
-    while not is_single and len(times) < ROUNDS_MAX and sum(times) < ROUNDS_SECONDS_MAX:
+def best_time(timed: Callable[[], float], is_single: bool) -> float:
+    if is_single:
+        return timed()
+
+    times = [timed() for _ in range(ROUNDS_MIN)]
+    while len(times) < ROUNDS_MAX and sum(times) < ROUNDS_SECONDS_MAX:
         times.append(timed())
     return min(times)
 

@@ -47,6 +47,7 @@ LOCAL_SWEEP = f"run {SWEEP} --base-url {{model_url}} --workers 8"
 SCORE = r"\b{passed}/{samples}\b"
 COMPLETE = r"\b{samples}/{samples}\b"
 TABLE_ROW = r"^m\d+ +direct +\d"
+DIFFERENCE = "B minus A"
 RESULT = r"result: {passed}\."
 LAST_PROBLEM = r"problem_0*{problems}\b"
 EXPERIMENT_PAGE = "/scores?experiment=runs/sweep"
@@ -68,13 +69,13 @@ RUN = [
     Case("export --to samples", "export {first} --to samples", SUMMARY, '"task_id"', "samples"),
     Case("export --to parquet", "export {first} --to parquet -o table", SUMMARY, "PAR1$", writes="table"),
     Case("export --to inspect", "export {last} --to inspect", SUMMARY, r'"total_samples": *{samples}\b'),
-    Case("compare", "compare {first} {last}", SUMMARIES, "significant"),
+    Case("compare", "compare {first} {last}", SUMMARIES, DIFFERENCE),
     Case("figures", "figures {first}", SUMMARY, "</svg>", writes="figures/verdicts-*"),
     Case("first page", "page /", SUMMARIES, "runs%2Fgiven"),
     Case("page of a run", "page /run?run={first}", SUMMARY, SCORE),
     Case("page of a run, again", "reload /run?run={first}", SUMMARY, SCORE),
     Case("page of a problem, again", f"reload {PROBLEM_PAGE}", SUMMARY, "task/1"),
-    Case("page of two runs", f"page {PAIR_PAGE}", SUMMARIES, "significant"),
+    Case("page of two runs", f"page {PAIR_PAGE}", SUMMARIES, DIFFERENCE),
     Case("load_run", "call load_run", SUMMARY, RESULT),
 ]
 CLUSTER = [
@@ -99,7 +100,7 @@ RUNS = [
     Case("page of an experiment, again", f"reload {EXPERIMENT_PAGE}", SUMMARIES, r"\bm{runs}\b"),
     Case("page of a run, again", "reload /run?run={first}", SUMMARY, "Pass@1"),
     Case("page of a problem, again", f"reload {PROBLEM_PAGE}", SUMMARY, "task/1"),
-    Case("page of two runs, again", f"reload {PAIR_PAGE}", SUMMARIES, "significant"),
+    Case("page of two runs, again", f"reload {PAIR_PAGE}", SUMMARIES, DIFFERENCE),
     Case("load_runs", "call load_runs", SUMMARIES, r"result: {runs}\."),
 ]
 EXPERIMENT = [
@@ -124,6 +125,6 @@ PARTS = {
     "runs": Part("runs", 2, 30, RUNS, has_cluster=True),
     "experiment": Part("runs", 2, 6, EXPERIMENT),
     "plan": Part("runs", 2, 100, PLAN),
-    "dataset": Part("problems", 10, 1000, DATASET, samples_each=1),
+    "dataset": Part("problems", 10, 200, DATASET, samples_each=1),
     "judging": Part("programs", 4, 50, JUDGING, samples_each=1),
 }
