@@ -8,6 +8,7 @@
 //! LiveCodeBench's idioms, the wrapped results of APPS and TACO, the readers of samples files, the default paths of
 //! CodeContests, the columns of training sets, and the rules of older releases' runs.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use proc_macro2::{TokenStream, TokenTree};
@@ -50,7 +51,8 @@ fn generic_crates_mention_no_benchmark() {
         let root = workspace().join(source);
         for path in modules(&root) {
             let code = std::fs::read_to_string(&path).unwrap().parse().unwrap();
-            texts.extend(rust_texts(code).into_iter().map(|text| (path.clone(), text)));
+            let distinct: HashSet<String> = rust_texts(code).into_iter().collect();
+            texts.extend(distinct.into_iter().map(|text| (path.clone(), text)));
         }
         other_files(&root, &mut others);
     }

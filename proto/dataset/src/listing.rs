@@ -7,7 +7,7 @@ pub(crate) mod unused_tests;
 use std::collections::HashSet;
 use std::hash::BuildHasher as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use roundhouse_proto::run::benchmark::UnusedTests;
 use roundhouse_proto::{Digest, Language, Tier};
@@ -27,6 +27,15 @@ use crate::{Compression, ContainerFormat, DataSetLimits, DatasetInfo, HashedBlob
 
 /// The field in which data sets for infilling have the code after the answer.
 pub(crate) const SUFFIX_FIELD: &str = "suffix";
+
+/// The hash of all languages' definitions, which are fixed before any data set is read.
+static LANGUAGES_DIGEST: LazyLock<Digest> = LazyLock::new(|| {
+    let languages: Vec<_> = Language::all()
+        .iter()
+        .map(|known| (known, known.definition()))
+        .collect();
+    Digest::compute(format!("{languages:?}").as_bytes())
+});
 
 /// An open data set. Only the list of its problems is in memory.
 #[derive(Debug)]
@@ -125,11 +134,7 @@ impl LoadedDataset {
         } = info;
 
         let content = (sha256, bytes, rows, container, compression, language);
-        let languages: Vec<_> = Language::all()
-            .iter()
-            .map(|known| (known, known.definition()))
-            .collect();
-        let rules = (layout.digest, bounds, purpose, languages);
+        let rules = (layout.digest, bounds, purpose, *LANGUAGES_DIGEST);
         Digest::compute(format!("{content:?} {rules:?}").as_bytes())
     }
 

@@ -100,7 +100,9 @@ impl RunFingerprints {
 
     /// Compares two runs.
     pub fn relation_to(&self, other: &Self) -> RunRelation {
-        if self.asks_like(other) && self.judged == other.judged {
+        if !self.asks_like(other) {
+            RunRelation::Different
+        } else if self.judged == other.judged {
             RunRelation::Same
         } else if self.asked == other.asked {
             RunRelation::SameQuestions

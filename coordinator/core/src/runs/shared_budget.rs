@@ -99,7 +99,12 @@ impl Coordinator {
                     || caller.may(RunAction::Control, run.record.owner.as_ref())
             })
         };
-        if budget == RunBudget::default() || !self.group_members(id).iter().all(may_change) {
+        let has_budget = |run: &&Run| {
+            let limit = run.record.shared_budget.unwrap_or_default().limit;
+            budget.or(limit) == limit
+        };
+        let members = self.group_members(id);
+        if members.iter().all(has_budget) || !members.iter().all(may_change) {
             return;
         }
 

@@ -118,6 +118,10 @@ impl IncomingRunDir {
             return Err(FetchError::Cut);
         }
 
+        if self.files == 0 {
+            return Ok(());
+        }
+
         // Sync the file system once instead of syncing many small files.
         let synced = File::open(&self.dir).and_then(|dir| rustix::fs::syncfs(dir).map_err(io::Error::from));
         synced.map_err(write_error(&self.dir))

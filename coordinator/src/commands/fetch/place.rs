@@ -62,7 +62,8 @@ pub fn place(
         }
 
         match placed {
-            PlacementOutcome::Own => {}
+            PlacementOutcome::Own => return Ok((path, placed)),
+            PlacementOutcome::Updated if incoming.files == 0 => return Ok((path, placed)),
             PlacementOutcome::Updated => merge(incoming.path(), &path)?,
             PlacementOutcome::New => {
                 match rename_unless_taken(incoming.path(), &path) {

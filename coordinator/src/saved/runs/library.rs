@@ -1,12 +1,15 @@
 //! Reads run directories as experiments: which runs count, with their stages, versions, tries and labels. It keeps what it
 //! has read until the files change.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::fs;
+use std::hash::Hash;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use lru::LruCache;
 use parking_lot::Mutex;
 use roundhouse_core::run::ReportLanguage;
 use roundhouse_results::analysis::experiment::Experiment;
@@ -37,7 +40,7 @@ const CACHED_PAIRS_MAX: usize = 16;
 const CACHED_TABLES_MAX: usize = 256;
 
 /// Identifies the version of a file that was read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct FileVersion {
     bytes: u64,
     changed: SystemTime,
@@ -64,21 +67,20 @@ impl FileVersion {
     }
 }
 
-/// A bounded cache. Each value is keyed by the version of the file that it was computed from. The oldest entries are
-/// evicted first.
+/// A bounded cache. Each value is keyed by the version of the file that it was computed from. The least recently used
+/// entries are evicted first.
 struct BoundedCache<K, T> {
-    slots: Mutex<VecDeque<(K, CacheSlot<T>)>>,
-    capacity: usize,
+    slots: Mutex<LruCache<K, CacheSlot<T>>>,
 }
 
 /// A cache slot. It stays locked while its value is computed, so that concurrent callers compute the value only once.
 type CacheSlot<T> = Arc<Mutex<Option<T>>>;
 
-impl<K: PartialEq, T: Clone> BoundedCache<K, T> {
+impl<K: Eq + Hash, T: Clone> BoundedCache<K, T> {
     fn new(capacity: usize) -> Self {
+        let capacity = NonZeroUsize::new(capacity).expect("every capacity is a positive constant");
         Self {
-            slots: Mutex::default(),
-            capacity,
+            slots: Mutex::new(LruCache::new(capacity)),
         }
     }
 
@@ -99,15 +101,7 @@ impl<K: PartialEq, T: Clone> BoundedCache<K, T> {
     }
 
     fn slot(&self, key: K) -> CacheSlot<T> {
-        let mut slots = self.slots.lock();
-        if let Some((_, slot)) = slots.iter().find(|(cached_key, _)| *cached_key == key) {
-            return Arc::clone(slot);
-        }
-
-        let slot = CacheSlot::default();
-        slots.push_front((key, Arc::clone(&slot)));
-        slots.truncate(self.capacity);
-        slot
+        Arc::clone(self.slots.lock().get_or_insert(key, CacheSlot::default))
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) struct DirectoryPlanner<'a> {
     reuse: Reuse,
     stored: StoredRuns,
     files: StoredFiles,
+    libraries: observed::ListedLibraries,
     started_unix_us: i64,
     /// The baseline's first stage, if a later one is planned.
     first_stage: Option<StoredRun>,
@@ -96,6 +97,7 @@ impl<'a> DirectoryPlanner<'a> {
             reuse,
             stored: directory::read_runs(dir)?,
             files: StoredFiles::default(),
+            libraries: observed::ListedLibraries::new(),
             started_unix_us: stamp().unix_us,
             first_stage: None,
             planner: Planner::new(ReuseScope::Samples),
@@ -164,7 +166,7 @@ impl<'a> DirectoryPlanner<'a> {
         let run = LocalRun::new(&request, self.approval, server.as_ref());
 
         announce_protocol(run, &spec, messages);
-        spec.observed = observed::current(run, request.stages, &spec, &servers)?;
+        spec.observed = observed::current(run, request.stages, &spec, &servers, &mut self.libraries)?;
 
         let mut wanted = WantedRun::new(&spec, earlier.as_ref(), purpose);
         wanted.may_repeat = request.baseline.is_some();

@@ -2,6 +2,9 @@
 //!
 //! Every value is normalised, so two facts differ only if the things do. Nothing here calls a server.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
 use roundhouse_core::run::observed::ObservedFacts;
 use roundhouse_core::run::{ModelAt, RunSpec};
 use roundhouse_judge::language::PythonInstallation;
@@ -16,6 +19,9 @@ use crate::request::Stages;
 use crate::spec::environment;
 use crate::spec::model_servers::ModelServers;
 
+/// The libraries that have been listed, by the interpreter's path. The runs of one plan share them.
+pub(crate) type ListedLibraries = BTreeMap<PathBuf, BTreeMap<String, String>>;
+
 /// Returns what the run would observe now. The facts about judging are unknown if this command gives no verdicts, or if
 /// the machine lacks the toolchain.
 ///
@@ -26,6 +32,7 @@ pub(crate) fn current(
     stages: Stages,
     spec: &RunSpec,
     servers: &ModelServers,
+    listed: &mut ListedLibraries,
 ) -> anyhow::Result<ObservedFacts> {
     let mut facts = ObservedFacts::default();
     if stages != Stages::Judge {
@@ -38,7 +45,8 @@ pub(crate) fn current(
 
     if let Some(python) = deciding_python(run, spec)? {
         facts.python = Some(usual_path(&python.executable));
-        facts.libraries = Some(python.libraries());
+        let libraries = listed.entry(python.executable.clone());
+        facts.libraries = Some(libraries.or_insert_with(|| python.libraries()).clone());
         facts.toolchain = Some(python.name);
     }
     if spec.session.language != Language::Python3 {

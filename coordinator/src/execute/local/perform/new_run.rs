@@ -439,7 +439,8 @@ impl<'a> NewRun<'a> {
         {
             directory::add_stored_checkers(&part.experiment_dir, &spec, &mut parts)?;
         }
-        spec.observed = observed::current(self.run, self.run.request.stages, &spec, &self.servers)?;
+        let listed = &mut observed::ListedLibraries::new();
+        spec.observed = observed::current(self.run, self.run.request.stages, &spec, &self.servers, listed)?;
         if let Some(first) = self.run.part.and_then(|part| part.first_stage.as_ref()) {
             // An older release may have stored other prompts or harnesses than the data set gives today.
             for digest in blobs_of(&spec) {

@@ -104,7 +104,13 @@ pub(super) async fn resume(run: LocalRun<'_>, path: &Path) -> anyhow::Result<Exi
     let servers = resumed.servers()?;
     resumed.check_budget()?;
     let python = resumed.check_host(&servers).await?;
-    let current = observed::current(run, stages, &spec, &servers)?;
+    let current = observed::current(
+        run,
+        stages,
+        &spec,
+        &servers,
+        &mut observed::ListedLibraries::new(),
+    )?;
     resumed.check_checkpoint(&current)?;
 
     if has_new_rules {
