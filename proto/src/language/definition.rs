@@ -79,12 +79,15 @@ pub struct LanguageSpec {
     pub probe: String,
     /// A shell script that runs once on the host and creates files shared by all builds.
     pub prepare: Option<String>,
-    /// Shell definitions that `compile`, `compile_checker` and the `compile` of joined tests may use.
+    /// Shell definitions that the build scripts and `syntax_check` may use.
     pub compile_functions: String,
     /// A shell script that builds the file `program` in a sandbox, or `None` if the source is run directly.
     pub compile: Option<String>,
     /// A quicker script for a checker or an interactor. Unless it exits, `compile` follows it.
     pub compile_checker: String,
+    /// A shell script that fails if the source has a syntax error. It is for a runtime that parses the whole source before it
+    /// runs any of it, so the script is needed only once a program has failed.
+    pub syntax_check: Option<String>,
     /// The command that runs `program`.
     pub run: Vec<String>,
     /// Additional environment variables for programs and the compiler.
@@ -123,6 +126,7 @@ impl Default for LanguageSpec {
             compile_functions: String::new(),
             compile: None,
             compile_checker: String::new(),
+            syntax_check: None,
             run: Vec::new(),
             environment: BTreeMap::new(),
             out_of_memory: None,

@@ -290,7 +290,7 @@ impl JudgeTask<'_> {
         let build = builds.get(sandboxes, tools, source, self.is_stopped)?;
         drop(pass);
 
-        let ran = match &*build {
+        let mut ran = match &*build {
             BuildOutcome::Program { digest, bytes } => {
                 let program = ProgramText {
                     digest: *digest,
@@ -299,12 +299,21 @@ impl JudgeTask<'_> {
                 let argv = tools.toolchain.run_argv(&self.work.limits, self.run_variables);
                 self.run_case(sandboxes, Some(tools), program, &self.with_arguments(&argv), step)?
             }
-            BuildOutcome::Refused(end) => {
-                let mut result = self.result(step.case, end, OutputMatch::Agrees, Clip::default());
-                result.verdict = Verdict::CompileError;
-                CompletedRun::new(result, None, FailureCause::Program)
-            }
+            BuildOutcome::Refused(end) => self.compile_error(step, end),
         };
+
+        if self.needs_syntax_check(source, ran.result.verdict) {
+            let _pass = self.resources.gate.enter(EntryMode::Shared);
+            let checked = builds.get(
+                sandboxes,
+                tools,
+                BuildSource::Syntax(self.program),
+                self.is_stopped,
+            )?;
+            if let BuildOutcome::Refused(end) = &*checked {
+                ran = self.compile_error(step, end);
+            }
+        }
 
         let may_be_broken = match ran.result.verdict {
             Verdict::CompileError | Verdict::RuntimeError => true,
@@ -318,6 +327,23 @@ impl JudgeTask<'_> {
         }
 
         Ok(ran)
+    }
+
+    /// Whether a run with this verdict leaves open that the program has a syntax error, which its build has not looked for.
+    fn needs_syntax_check(&self, source: BuildSource<'_>, verdict: Verdict) -> bool {
+        let is_standalone = matches!(source, BuildSource::Whole(_) | BuildSource::WithFiles(..));
+        // Such a program has printed something or ended normally. An interactor may also give these verdicts to a dead one.
+        let has_run =
+            matches!(verdict, Verdict::Accepted | Verdict::WrongAnswer) && !self.work.is_interactive();
+
+        is_standalone && !has_run && self.work.language.definition().syntax_check.is_some()
+    }
+
+    /// Returns the result of a test whose program the compiler has refused.
+    fn compile_error(&self, step: RunStep, end: &RunEnd) -> CompletedRun {
+        let mut result = self.result(step.case, end, OutputMatch::Agrees, Clip::default());
+        result.verdict = Verdict::CompileError;
+        CompletedRun::new(result, None, FailureCause::Program)
     }
 
     /// Adds the program's own arguments to the command that runs it.

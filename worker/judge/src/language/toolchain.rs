@@ -184,9 +184,19 @@ impl Toolchain {
     /// Like [`Self::compile_argv`], for a checker or an interactor. These need not have the flags of a judged program.
     pub(crate) fn checker_compile_argv(&self, source: &[u8]) -> Option<Vec<String>> {
         let definition = self.language.definition();
+        let check = definition.syntax_check.as_deref().unwrap_or_default();
         let quick = &definition.compile_checker;
         let usual = definition.compile.as_ref()?;
-        let script = definition.with_functions(&format!("{quick}{usual}"));
+        let script = definition.with_functions(&format!("{check}\n{quick}{usual}"));
+        Some(self.make_argv(&script, source))
+    }
+
+    /// Returns the command that checks the syntax of the source file, and builds an empty program. Returns `None` if the
+    /// language has no such script.
+    pub(crate) fn syntax_check_argv(&self, source: &[u8]) -> Option<Vec<String>> {
+        let definition = self.language.definition();
+        let check = definition.syntax_check.as_ref()?;
+        let script = definition.with_functions(&format!("{check}\n: >program"));
         Some(self.make_argv(&script, source))
     }
 

@@ -57,6 +57,8 @@ pub(crate) enum BuildSource<'a> {
     Whole(ProgramText<'a>),
     /// A checker or an interactor.
     Checker(ProgramText<'a>),
+    /// A standalone program whose syntax is only checked.
+    Syntax(ProgramText<'a>),
     /// A program with files that the compiler may read, such as headers.
     WithFiles(ProgramText<'a>, &'a ProgramFiles),
     /// A program of several files.
@@ -75,6 +77,7 @@ impl BuildSource<'_> {
         match self {
             Self::Whole(text) => (text.digest, None),
             Self::Checker(text) => (text.digest, Some(Digest::compute(b"checker"))),
+            Self::Syntax(text) => (text.digest, Some(Digest::compute(b"syntax"))),
             Self::WithFiles(text, files) => (text.digest, Some(files.digest())),
             Self::Linked(linked) => (linked.digest, None),
             Self::Joined { program, test } => {
@@ -200,9 +203,14 @@ fn build(
     };
 
     let end = match source {
-        BuildSource::Whole(text) | BuildSource::Checker(text) | BuildSource::WithFiles(text, _) => {
+        BuildSource::Whole(text)
+        | BuildSource::Checker(text)
+        | BuildSource::Syntax(text)
+        | BuildSource::WithFiles(text, _) => {
             let argv = if let BuildSource::Checker(_) = source {
                 tools.toolchain.checker_compile_argv(text.bytes)
+            } else if let BuildSource::Syntax(_) = source {
+                tools.toolchain.syntax_check_argv(text.bytes)
             } else {
                 tools.toolchain.compile_argv(text.bytes)
             };
