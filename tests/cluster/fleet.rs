@@ -204,6 +204,8 @@ fn fetched_directory_matches_original() {
     let original = fs::read(&program).unwrap();
     fs::write(&program, original.to_ascii_uppercase()).unwrap();
     fs::remove_dir_all(elsewhere.run_dir().join("problem_003/round_0")).unwrap();
+    // `cp -r RUN/*` loses this file.
+    fs::remove_file(elsewhere.run_dir().join(".fetched")).unwrap();
     assert_code(&fleet.client_in(elsewhere.path(), &["fetch", "last"]), 0);
     assert_eq!(files(&elsewhere.run_dir()), files(&run_dir(&fleet)));
     assert_eq!(fs::read(&program).unwrap(), original);

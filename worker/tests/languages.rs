@@ -207,6 +207,28 @@ async fn compile_error_shows_message_and_skips_tests() {
 }
 
 #[tokio::test]
+async fn syntax_error_is_found_if_exit_status_is_ignored() {
+    for (language, program) in [
+        ("javascript", "console.log(1"),
+        ("pypy3", "print(1"),
+        ("php", "<?php echo (1"),
+    ] {
+        let language = language.parse().unwrap();
+        let Some(pool) = pool_of(language) else {
+            continue;
+        };
+        let set = tests(&[("", ""), SUM]);
+        let mut work = work(&set, StartMode::Fast);
+        work.language = language;
+        work.case_rules.ignore_exit_status = true;
+
+        let reports = judge_all(&pool, [evaluation(program, &set, work)], 1).await;
+
+        assert_eq!(verdicts(&reports[0]), ["CE", "CE"], "{language}");
+    }
+}
+
+#[tokio::test]
 async fn missing_toolchain_is_an_infrastructure_error() {
     let pool = pool_for(&[], 1);
     let (verdict, shown) = judged(&pool, Language::Cpp, CPP_SUM, SUM).await;

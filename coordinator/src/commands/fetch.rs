@@ -96,7 +96,7 @@ async fn fetch_into(
     if incoming.files == 0 && copy.is_none() {
         bail!("run {} has no files yet", brief(run.run));
     }
-    let (path, placed) = place::place(&incoming, copy.as_deref(), output_dir, &name, run.run)?;
+    let (path, placed) = place::place(&incoming, copy.as_deref(), output_dir, &name, run)?;
 
     print(&format!("{}\n", path.display()))?;
     let files = counted(incoming.files, "file");

@@ -302,7 +302,7 @@ impl JudgeTask<'_> {
             BuildOutcome::Refused(end) => self.compile_error(step, end),
         };
 
-        if self.needs_syntax_check(source, ran.result.verdict) {
+        if self.needs_syntax_check(source, &ran.result) {
             let _pass = self.resources.gate.enter(EntryMode::Shared);
             let checked = builds.get(
                 sandboxes,
@@ -329,14 +329,14 @@ impl JudgeTask<'_> {
         Ok(ran)
     }
 
-    /// Whether a run with this verdict leaves open that the program has a syntax error, which its build has not looked for.
-    fn needs_syntax_check(&self, source: BuildSource<'_>, verdict: Verdict) -> bool {
+    /// Whether this result leaves open that the program has a syntax error, which its build has not looked for.
+    fn needs_syntax_check(&self, source: BuildSource<'_>, result: &CaseResult) -> bool {
         let is_standalone = matches!(source, BuildSource::Whole(_) | BuildSource::WithFiles(..));
-        // Such a program has printed something or ended normally. An interactor may also give these verdicts to a dead one.
-        let has_run =
-            matches!(verdict, Verdict::Accepted | Verdict::WrongAnswer) && !self.work.is_interactive();
+        // The verdict cannot tell, because the rules may ignore the exit status.
+        let has_run = result.exit_code == Some(0) || !result.stdout.head.is_empty();
+        let is_parsed = has_run && !self.work.is_interactive();
 
-        is_standalone && !has_run && self.work.language.definition().syntax_check.is_some()
+        is_standalone && !is_parsed && self.work.language.definition().syntax_check.is_some()
     }
 
     /// Returns the result of a test whose program the compiler has refused.

@@ -79,7 +79,7 @@ async fn fetch_run(
 
     let copy = place::find_copy(dir, &name, run.run);
     let incoming = fetch_all(client, run.run, dir, copy.as_deref(), bytes_max).await?;
-    let (path, _) = place::place(&incoming, copy.as_deref(), dir, &name, run.run)?;
+    let (path, _) = place::place(&incoming, copy.as_deref(), dir, &name, run)?;
     Ok(path)
 }
 

@@ -10,6 +10,7 @@ use roundhouse_proto::RunId;
 use rustix::io::Errno;
 
 use crate::client::run_files::incoming::IncomingRunDir;
+use crate::client::seen::SeenRun;
 use roundhouse_results::files::run_dir::error::RunDirError;
 use roundhouse_results::files::run_dir::rename_unless_taken;
 use roundhouse_results::files::summary::SUMMARY_FILE;
@@ -49,16 +50,23 @@ pub fn place(
     copy: Option<&Path>,
     output_dir: &Path,
     name: &str,
-    run: RunId,
+    run: &SeenRun,
 ) -> Result<(PathBuf, PlacementOutcome), RunDirError> {
     let marker = incoming.path().join(MARKER);
-    fs::write(&marker, format!("{run}\n")).map_err(|source| RunDirError::write(&marker, source))?;
+    fs::write(&marker, format!("{}\n", run.run)).map_err(|source| RunDirError::write(&marker, source))?;
 
-    for (path, placed) in destinations(output_dir, name, run) {
+    for (path, mut placed) in destinations(output_dir, name, run.run) {
         if let Some(copy) = copy
             && (path != copy || placed == PlacementOutcome::New)
         {
             return Err(RunDirError::write(copy, io::ErrorKind::NotFound));
+        }
+
+        // A copy that has lost its marker looks like the coordinator's directory under another path. That directory
+        // would have all files of a run at rest.
+        let is_outdated = incoming.files > 0 && run.state.is_at_rest();
+        if placed == PlacementOutcome::Own && is_outdated && !is_original(&path, Path::new(&run.dir)) {
+            placed = PlacementOutcome::Updated;
         }
 
         match placed {

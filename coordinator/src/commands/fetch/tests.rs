@@ -116,13 +116,14 @@ async fn partial_download_never_becomes_a_new_copy() {
     let bench = FetchFixture::with(file("a.txt", "a")).await;
     let copy = bench.here.path().join(bench.fetch().await.unwrap());
     let out = copy.parent().unwrap();
-    let run = crate::client::fake::id(5);
-    let incoming = fetch_all(&bench.fake.client(), run, out, Some(&copy), 1_000)
+    let client = bench.fake.client();
+    let run = find(&client, "last", LastRun::OwnOrAnyones).await.unwrap();
+    let incoming = fetch_all(&client, run.run, out, Some(&copy), 1_000)
         .await
         .unwrap();
 
     fs::remove_dir_all(&copy).unwrap();
-    let placed = place::place(&incoming, Some(&copy), out, "run_20260209_153045", run);
+    let placed = place::place(&incoming, Some(&copy), out, "run_20260209_153045", &run);
 
     assert!(placed.is_err(), "{placed:?}");
     assert!(!copy.exists());
