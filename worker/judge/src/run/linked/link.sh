@@ -34,8 +34,7 @@ go)
     ;;
 java)
     mkdir classes
-    make_classes -d classes -sourcepath src "$answer" "$@" || assign_fault "$@"
-    make_program "$entry"
+    make_program . "$entry" -sourcepath src "$answer" "$@" || assign_fault "$@"
     ;;
 pypy3)
     # Only these two files are certain to run.
