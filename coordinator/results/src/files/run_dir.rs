@@ -215,10 +215,13 @@ pub fn remove_unfinished(output_dir: &Path, prefix: &str) {
     };
 
     for entry in entries.flatten() {
-        let is_unfinished = entry.file_name().to_string_lossy().starts_with(prefix);
+        if !entry.file_name().to_string_lossy().starts_with(prefix) {
+            continue;
+        }
+
         let modified = entry.metadata().and_then(|metadata| metadata.modified());
         let is_old = modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > UNFINISHED_AGE_MAX));
-        if is_unfinished && is_old {
+        if is_old {
             let _ = fs::remove_dir_all(entry.path());
         }
     }
