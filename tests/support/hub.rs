@@ -100,10 +100,12 @@ impl MockHub {
 
     /// Returns a file's URL on the separate storage host rather than on the hub itself.
     pub fn url_elsewhere(&self, repository: &str, path: &str) -> String {
-        format!(
-            "http://{}/signed/{repository}/resolve/main/{path}",
-            self.state.lock().storage
-        )
+        format!("{}/signed/{repository}/resolve/main/{path}", self.storage_url())
+    }
+
+    /// The host to which the hub redirects the download of a large file.
+    pub fn storage_url(&self) -> String {
+        format!("http://{}", self.state.lock().storage)
     }
 
     /// Adds or replaces a file, creating a new commit.

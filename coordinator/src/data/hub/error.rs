@@ -1,5 +1,6 @@
 //! Download errors, whether they can be retried, and hints for the user.
 
+use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,44 @@ use roundhouse_text::quote::quoted;
 
 use super::Checksum;
 
-/// An error while downloading a file. It holds the original URL, because a redirect URL may contain a signature.
+/// Where a request failed.
+#[derive(Clone, Debug)]
+pub(super) enum RequestTarget {
+    /// At the host that was asked first. Holds the URL.
+    Asked(Box<str>),
+    /// At another host. The rest of that URL is left out, because it may contain a signature.
+    Redirected { file: Box<str>, origin: Box<str> },
+}
+
+impl RequestTarget {
+    /// Describes a request for `asked` that has got as far as `reached`.
+    pub(super) fn new(asked: &Url, reached: &Url) -> Self {
+        if reached.origin() == asked.origin() {
+            return Self::Asked(asked.as_str().into());
+        }
+
+        let file = asked.path().rsplit('/').next().unwrap_or_default();
+        Self::Redirected {
+            file: file.into(),
+            origin: reached.origin().ascii_serialization().into(),
+        }
+    }
+
+    fn is_redirected(&self) -> bool {
+        matches!(self, Self::Redirected { .. })
+    }
+}
+
+impl fmt::Display for RequestTarget {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Asked(url) => write!(out, "`{url}`"),
+            Self::Redirected { file, origin } => write!(out, "`{file}` from `{origin}`"),
+        }
+    }
+}
+
+/// An error while downloading a file.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DownloadError {
     #[error("`{url}` is not in the cache, and `HF_HUB_OFFLINE` forbids downloading it")]
@@ -29,9 +67,9 @@ pub(super) enum DownloadError {
     /// The response does not appear to come from the hub.
     #[error("get `{url}`: {why}")]
     Unusable { url: Url, why: String },
-    #[error("get `{url}`: the server answered {status}{message}")]
+    #[error("get {target}: the server answered {status}{message}")]
     Status {
-        url: Url,
+        target: RequestTarget,
         status: StatusCode,
         /// The server's explanation, prefixed with a colon. Empty if there is none.
         message: Box<str>,
@@ -41,13 +79,24 @@ pub(super) enum DownloadError {
         is_of_hub: bool,
     },
     /// No response arrived, or it was cut off.
-    #[error("get `{url}`")]
-    Transport { url: Url, source: reqwest::Error },
+    #[error("get {target}")]
+    Transport {
+        target: RequestTarget,
+        source: reqwest::Error,
+    },
     /// The response was complete, but did not contain the whole file.
-    #[error("get `{url}`: the answer ended after {received} of {expected} bytes")]
-    Short { url: Url, received: u64, expected: u64 },
-    #[error("get `{url}`: expected {expected} bytes, but the server has {found}")]
-    Size { url: Url, expected: u64, found: u64 },
+    #[error("get {target}: the answer ended after {received} of {expected} bytes")]
+    Short {
+        target: RequestTarget,
+        received: u64,
+        expected: u64,
+    },
+    #[error("get {target}: expected {expected} bytes, but the server has {found}")]
+    Size {
+        target: RequestTarget,
+        expected: u64,
+        found: u64,
+    },
     #[error("get `{url}`: the content does not have the checksum {expected}; the download was deleted")]
     Checksum { url: Url, expected: Checksum },
     #[error("another process holds `{}`, and its download makes no progress", lock.display())]
@@ -94,6 +143,8 @@ impl DownloadError {
             "check the hub's address (`HF_ENDPOINT`), or name a local copy with `--problems PATH`";
         let repeat = "repeat the command to continue; you can also name a mirror of the hub in `HF_ENDPOINT`, or a local \
                       copy with `--problems PATH`";
+        let allow_host = "the download was redirected to that host; check that your proxy or firewall allows it, and repeat \
+                          the command to continue, or name a local copy with `--problems PATH`";
 
         Some(match self {
             Self::OtherRevision { .. } => {
@@ -102,6 +153,19 @@ impl DownloadError {
             Self::Offline { .. } | Self::Partial { .. } => {
                 "download it with `coordinator dataset fetch` where there is a network, or name a local copy with \
                  `--problems PATH`"
+            }
+            Self::Transport { target, source } if target.is_redirected() => {
+                transport_remedy(source).unwrap_or(allow_host)
+            }
+            Self::Status {
+                target,
+                is_of_hub: false,
+                ..
+            }
+            | Self::Short { target, .. }
+                if target.is_redirected() =>
+            {
+                allow_host
             }
             Self::Status {
                 status, is_of_hub, ..

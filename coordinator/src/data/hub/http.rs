@@ -21,7 +21,7 @@ use serde::Deserialize;
 
 use super::Hub;
 use super::cache::{Checksum, is_commit};
-use super::error::DownloadError;
+use super::error::{DownloadError, RequestTarget};
 use crate::console::messages::{note, warning};
 
 /// The timeout for establishing a connection.
@@ -117,9 +117,10 @@ impl HubClient {
         let path = format!("api/datasets/{repository}/revision");
         let url = self.join(path.split('/').chain([revision]));
         let mut response = self.send(Method::GET, &url, 0).await?;
+        let target = RequestTarget::new(&url, response.url());
 
         let mut text = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| transport(&url, error))? {
+        while let Some(chunk) = response.chunk().await.map_err(transport(&target))? {
             text.extend_from_slice(&chunk);
             if text.len() > LISTING_BYTES_MAX {
                 return Err(unusable(
@@ -171,11 +172,12 @@ impl HubClient {
     /// error.
     pub(super) async fn send(&self, method: Method, url: &Url, from: u64) -> Result<Response, DownloadError> {
         self.require_network(url)?;
-        let http = self.http().map_err(|error| transport(url, error))?;
 
         let mut next = url.clone();
         let mut linked_etag = None;
         for _ in 0..=REDIRECTS_MAX {
+            let target = RequestTarget::new(url, &next);
+            let http = self.http().map_err(transport(&target))?;
             let is_of_hub = next.origin() == self.endpoint.origin();
             let mut request = http
                 .request(method.clone(), next.clone())
@@ -190,7 +192,7 @@ impl HubClient {
             if from > 0 {
                 request = request.header(RANGE, format!("bytes={from}-"));
             }
-            let mut response = request.send().await.map_err(|error| transport(url, error))?;
+            let mut response = request.send().await.map_err(transport(&target))?;
             if is_withheld && self.gate.open_if_refused(response.status()) {
                 warning!(
                     "your token for the hub is sent unencrypted, because `HF_ENDPOINT` starts with `http://`"
@@ -211,7 +213,7 @@ impl HubClient {
                 return Ok(response);
             }
             next = redirect_target(&response, &next).ok_or_else(|| DownloadError::Status {
-                url: url.clone(),
+                target,
                 status,
                 message: error_message(&response),
                 wait_seconds: wait_seconds(&response),
@@ -367,9 +369,10 @@ pub(super) fn content_range(response: &Response) -> ContentRange {
     ContentRange { start, total_bytes }
 }
 
-pub(super) fn transport(url: &Url, error: reqwest::Error) -> DownloadError {
-    DownloadError::Transport {
-        url: url.clone(),
+/// Returns a function that wraps the error of a request to `target`.
+pub(super) fn transport(target: &RequestTarget) -> impl Fn(reqwest::Error) -> DownloadError {
+    move |error| DownloadError::Transport {
+        target: target.clone(),
         source: error.without_url(),
     }
 }

@@ -17,6 +17,7 @@ use crate::messages::list::MessageList;
 const REPOSITORY: &str = "owner/set";
 const COMMIT: &str = "0123456789abcdef0123456789abcdef01234567";
 const LARGE: &str = "data/large.parquet";
+const LARGE_NAME: &str = "large.parquet";
 const SMALL: &str = "small.jsonl";
 /// The output of `git hash-object` for the small file.
 const SMALL_ID: &str = "ce013625030ba8dba906f756967f9e9ca394464a";
@@ -66,6 +67,7 @@ impl HubFixture {
                 &format!("{}/datasets/{REPOSITORY}/resolve/{COMMIT}/", self.mock.url()),
                 "",
             );
+            let text = text.replace(&self.mock.storage_url(), "STORAGE");
             text.replace(self.home.path().to_str().unwrap(), "HOME")
         })
     }
@@ -153,12 +155,26 @@ fn interrupted_download_resumes_across_processes() {
         DownloadFault::Cut(70_000),
     ]);
     world.mock.fail([DownloadFault::Status(500); 3]);
-    let error = format!("get `{LARGE}`: the server answered 500 Internal Server Error");
+    let error = format!("get `{LARGE_NAME}` from `STORAGE`: the server answered 500 Internal Server Error");
     assert_eq!(world.read_large(), Err(error));
     assert!(!world.blob("").exists());
     world.mock.take_downloads();
     assert_eq!(world.read_large(), Ok(()));
     assert_eq!(world.mock.take_downloads(), [format!("{LARGE} from 120000")]);
+}
+
+#[test]
+fn broken_connection_names_the_host_of_the_redirect() {
+    let world = HubFixture::new();
+    world.mock.fail([DownloadFault::Cut(0); 3]);
+
+    let error = world.read_large().unwrap_err();
+
+    assert!(
+        error.starts_with(&format!("get `{LARGE_NAME}` from `STORAGE`: ")),
+        "{error}"
+    );
+    assert!(!error.contains("signed"), "{error}");
 }
 
 #[test]
@@ -178,23 +194,26 @@ fn corrupt_partial_download_is_replaced() {
 #[test]
 fn bad_download_fails_without_leaving_files() {
     let checksum = Digest::compute(&large());
-    for (fault, why) in [
+    let from_storage = format!("get `{LARGE_NAME}` from `STORAGE`");
+    for (fault, error) in [
         (
             DownloadFault::Damaged,
-            format!("the content does not have the checksum {checksum}; the download was deleted"),
+            format!(
+                "get `{LARGE}`: the content does not have the checksum {checksum}; the download was deleted"
+            ),
         ),
         (
             DownloadFault::Half,
-            "expected 200000 bytes, but the server has 100000".to_owned(),
+            format!("{from_storage}: expected 200000 bytes, but the server has 100000"),
         ),
         (
             DownloadFault::Status(404),
-            "the server answered 404 Not Found".to_owned(),
+            format!("{from_storage}: the server answered 404 Not Found"),
         ),
     ] {
         let world = HubFixture::new();
         world.mock.fail([fault]);
-        assert_eq!(world.read_large(), Err(format!("get `{LARGE}`: {why}")));
+        assert_eq!(world.read_large(), Err(error));
         assert_eq!(entries(&world.path("blobs")), [""; 0]);
         assert_eq!(world.mock.take_downloads(), [LARGE]);
     }

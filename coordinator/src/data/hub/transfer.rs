@@ -14,7 +14,7 @@ use reqwest::{Method, Url};
 
 use super::DataFile;
 use super::cache::{CachePaths, create_parent};
-use super::error::{DownloadError, disk};
+use super::error::{DownloadError, RequestTarget, disk};
 use super::http::{HubClient, RetryState, content_range, transport};
 use crate::console::messages::note;
 
@@ -129,18 +129,19 @@ async fn append(
     partial: &mut PartialFile,
     progress: &ProgressBar,
 ) -> Result<(), DownloadError> {
+    let mut response = client.send(Method::GET, url, partial.bytes).await?;
+    let target = RequestTarget::new(url, response.url());
     let wrong_size = |found| DownloadError::Size {
-        url: url.clone(),
+        target: target.clone(),
         expected,
         found,
     };
     let short = |received| DownloadError::Short {
-        url: url.clone(),
+        target: target.clone(),
         received,
         expected,
     };
 
-    let mut response = client.send(Method::GET, url, partial.bytes).await?;
     let range = content_range(&response);
     if let Some(total) = range.total_bytes
         && total != expected
@@ -156,7 +157,7 @@ async fn append(
 
     progress.set_position(partial.bytes);
     progress.reset_eta();
-    while let Some(chunk) = response.chunk().await.map_err(|error| transport(url, error))? {
+    while let Some(chunk) = response.chunk().await.map_err(transport(&target))? {
         let bytes = partial.bytes + chunk.len() as u64;
         if bytes > expected {
             partial.restart()?;
