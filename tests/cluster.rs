@@ -25,6 +25,7 @@ mod readme;
 mod secure;
 mod standby;
 mod stopping;
+mod tunnels;
 mod unequal_workers;
 mod user_commands;
 mod viewing;

@@ -137,7 +137,7 @@ impl CoordinatorConnection {
     pub fn from_access(access: CoordinatorAccess) -> Self {
         Self {
             control: access.channel(),
-            blobs: access.channel(),
+            blobs: access.upload_channel(),
             access,
             reached: AtomicBool::new(false),
         }

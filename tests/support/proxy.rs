@@ -1,5 +1,5 @@
-//! A TCP proxy that simulates the network between two processes. A test can disconnect the network, make it stall, and
-//! restore it.
+//! A TCP proxy that simulates the network between two processes. A test can disconnect the network, make it stall or
+//! crawl, and restore it.
 //!
 //! The proxy uses only the standard library, with two threads per connection on a free port of 127.0.0.1.
 
@@ -16,6 +16,8 @@ use parking_lot::Mutex;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Size of the copy buffer, in bytes.
 const PIECE_BYTES: usize = 64 << 10;
+/// The speed of a slow network in each direction, in bytes per second.
+const SLOW_BYTES_PER_SECOND: f64 = 100_000.0;
 
 /// The state of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +29,8 @@ pub enum Network {
     Cut,
     /// Connections stay open and new ones are accepted, but no data is forwarded.
     Silent,
+    /// Data is forwarded slowly. The rest waits in the sockets' buffers, as it does in a tunnel.
+    Slow,
     /// The proxy has shut down.
     Over,
 }
@@ -37,6 +41,7 @@ impl Network {
             0 => Self::Open,
             1 => Self::Cut,
             2 => Self::Silent,
+            3 => Self::Slow,
             _ => Self::Over,
         }
     }
@@ -119,7 +124,7 @@ impl Shared {
             match self.network() {
                 Network::Over => return,
                 Network::Cut => drop(client),
-                Network::Open | Network::Silent => {
+                Network::Open | Network::Silent | Network::Slow => {
                     let shared = Arc::clone(&self);
                     std::thread::spawn(move || shared.connect(client));
                 }
@@ -157,7 +162,7 @@ impl Shared {
         while self.network() == Network::Silent {
             std::thread::park_timeout(POLL_INTERVAL);
         }
-        self.network() == Network::Open
+        matches!(self.network(), Network::Open | Network::Slow)
     }
 
     fn forward(&self, mut from: TcpStream, mut to: TcpStream) {
@@ -168,6 +173,9 @@ impl Shared {
                 Ok(n) => {
                     if !self.wait_while_silent() || to.write_all(&piece[..n]).is_err() {
                         break;
+                    }
+                    if self.network() == Network::Slow {
+                        std::thread::park_timeout(Duration::from_secs_f64(n as f64 / SLOW_BYTES_PER_SECOND));
                     }
                 }
                 Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}

@@ -37,8 +37,11 @@ const CONNECTIONS_MAX: usize = 8_192;
 const BROWSERS_MAX: usize = 64;
 /// The maximum number of concurrent requests per connection.
 const REQUESTS_MAX: u32 = 128;
-/// The ping interval on an idle TCP connection, and also the timeout for each ping.
+/// The ping interval on an idle TCP connection.
 const KEEPALIVE: Duration = Duration::from_secs(5);
+/// The timeout for each ping. In a slow tunnel, a ping waits behind up to 5 MiB of a download. This timeout only frees the
+/// connections of dead peers: the core notices a silent worker much sooner.
+const PING_TIMEOUT: Duration = Duration::from_mins(5);
 /// The delay after a failed accept, for example when too many files are open.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -199,7 +202,8 @@ async fn serve_connection(
     if is_tcp {
         // Unix sockets need no keepalive: the kernel reports when a worker dies, and a worker that is merely slow must
         // not lose its jobs.
-        http.keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE);
+        http.keep_alive_interval(KEEPALIVE)
+            .keep_alive_timeout(PING_TIMEOUT);
     }
 
     let service = service_fn(|mut request| {

@@ -13,6 +13,9 @@ use super::{ChunkCounter, ClientError, CoordinatorConnection};
 
 /// The maximum number of concurrent uploads. The coordinator syncs blobs to disk much faster in groups than one by one.
 const UPLOADS_MAX: usize = 16;
+/// The size of a large blob's chunks. Concurrent uploads share the connection, and the coordinator waits one minute for each
+/// chunk. At this size, that allows about 20 kB/s.
+const SHARED_CHUNK_BYTES: usize = 64 << 10;
 
 /// The maximum number of blobs held in memory at a time. The small blobs in a batch are sent in one request.
 const BATCH_MAX: usize = 16_384;
@@ -164,7 +167,7 @@ async fn write_all(client: &CoordinatorConnection, together: &[LoadedBlob]) -> R
         let counter = counter.clone();
         let pieces: Vec<v1::Chunk> = together
             .iter()
-            .flat_map(|blob| chunks(blob.digest, &blob.content, blob.offset))
+            .flat_map(|blob| chunks(blob.digest, &blob.content, blob.offset, CHUNK_MAX_BYTES))
             .collect();
         async move {
             let pieces = pieces.into_iter().inspect(move |_| counter.record_chunk());
@@ -214,7 +217,8 @@ async fn write(
                     Some(from) => from,
                     None => blobs.uploaded_prefix_len(&digest).await?,
                 };
-                let pieces = chunks(digest, &part, from).inspect(move |_| counter.record_chunk());
+                let pieces =
+                    chunks(digest, &part, from, SHARED_CHUNK_BYTES).inspect(move |_| counter.record_chunk());
                 blobs.write(stream::iter(pieces)).await
             }
         })
@@ -229,15 +233,20 @@ async fn write(
 }
 
 /// Splits a blob into chunks. An empty blob yields a single empty chunk.
-fn chunks(digest: Digest, part: &Bytes, from: u64) -> impl Iterator<Item = v1::Chunk> + Send + 'static {
+fn chunks(
+    digest: Digest,
+    part: &Bytes,
+    from: u64,
+    chunk_bytes: usize,
+) -> impl Iterator<Item = v1::Chunk> + Send + 'static {
     let part = part.clone();
     let from = usize::try_from(from).unwrap_or(0).min(part.len());
     let end = part.len().max(from + 1);
-    (from..end).step_by(CHUNK_MAX_BYTES).map(move |at| v1::Chunk {
+    (from..end).step_by(chunk_bytes).map(move |at| v1::Chunk {
         digest: digest.into(),
         offset: at as u64,
         total_bytes: part.len() as u64,
-        data: part.slice(at..(at + CHUNK_MAX_BYTES).min(part.len())),
+        data: part.slice(at..(at + chunk_bytes).min(part.len())),
     })
 }
 
@@ -308,6 +317,9 @@ mod tests {
         upload(&fake.client(), &parts(std::slice::from_ref(&text)), |_| {})
             .await
             .unwrap();
-        assert_eq!(fake.pieces_of(Digest::compute(&text)), vec![100_000]);
+        assert_eq!(
+            fake.pieces_of(Digest::compute(&text)),
+            vec![100_000, 165_536, 231_072, 296_608]
+        );
     }
 }

@@ -41,6 +41,9 @@ pub use self::file::{
 
 /// The interval between HTTP/2 keepalive pings to a remote host, and the timeout for each reply.
 const KEEPALIVE: Duration = Duration::from_secs(5);
+/// The timeout for a ping during an upload. In a slow tunnel, the ping waits behind the 1 MiB that HTTP/2 lets a client send
+/// ahead, so this allows about 20 kB/s.
+const UPLOAD_PING_TIMEOUT: Duration = Duration::from_mins(1);
 /// The application protocol negotiated in TLS: HTTP/2.
 pub const ALPN: &[u8] = b"h2";
 
@@ -314,6 +317,15 @@ impl CoordinatorAccess {
     /// Creates a channel that connects on first use and reconnects if the connection drops. Long transfers, such as
     /// those of blobs, should use a separate channel.
     pub fn channel(&self) -> AuthenticatedChannel {
+        self.channel_with(KEEPALIVE)
+    }
+
+    /// Like [`Self::channel`], for uploads that may fill a slow connection. It takes longer to notice a frozen coordinator.
+    pub fn upload_channel(&self) -> AuthenticatedChannel {
+        self.channel_with(UPLOAD_PING_TIMEOUT)
+    }
+
+    fn channel_with(&self, ping_timeout: Duration) -> AuthenticatedChannel {
         let connector = FailoverConnector::new(self.addresses.clone(), self.tls.clone(), self.user);
         // This host name is a placeholder and is never resolved. The connector holds the real addresses.
         let mut endpoint = Endpoint::from_static("http://coordinator.invalid");
@@ -325,7 +337,7 @@ impl CoordinatorAccess {
                 endpoint = endpoint
                     .origin(uri.clone())
                     .http2_keep_alive_interval(KEEPALIVE)
-                    .keep_alive_timeout(KEEPALIVE)
+                    .keep_alive_timeout(ping_timeout)
                     .keep_alive_while_idle(true);
             }
         }
