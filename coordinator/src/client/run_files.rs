@@ -5,8 +5,10 @@ pub mod incoming;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use roundhouse_proto::RunId;
 use roundhouse_proto::wire::{HELD_DIGESTS_MAX, v1};
+use roundhouse_storage::parallel::for_each_concurrently;
 
 use self::incoming::IncomingRunDir;
 use super::transfer::{FetchError, repeat_transfer};
@@ -46,9 +48,15 @@ pub async fn fetch_all(
 /// Hashes the entries at the top of a copy. An entry that cannot be read gets no digest, so it is downloaded again.
 fn digests_in(copy: &Path) -> Vec<Bytes> {
     let entries = TreeEntry::default().children(copy).unwrap_or_default();
-    let digests = entries.iter().filter_map(|entry| entry.digest(copy).ok());
-    let digests = digests.take(HELD_DIGESTS_MAX);
-    digests.map(|digest| Bytes::copy_from_slice(&digest.0)).collect()
+    let digests = Mutex::new(Vec::new());
+
+    let Ok(()) = for_each_concurrently(&entries[..entries.len().min(HELD_DIGESTS_MAX)], |entry| {
+        if let Ok(digest) = entry.digest(copy) {
+            digests.lock().push(Bytes::copy_from_slice(&digest.0));
+        }
+        Ok::<(), !>(())
+    });
+    digests.into_inner()
 }
 
 /// Fetches the summary.json of a run.

@@ -90,22 +90,24 @@ async fn fetch_into(
     bytes_max: u64,
     working_dir: &Path,
 ) -> anyhow::Result<PathBuf> {
-    let name = dir_name(run);
-    let copy = place::find_copy(output_dir, &name, run.run);
-    let incoming = fetch_all(client, run.run, output_dir, copy.as_deref(), bytes_max).await?;
-    if incoming.files == 0 && copy.is_none() {
-        bail!("run {} has no files yet", brief(run.run));
-    }
-    let (path, placed) = place::place(&incoming, copy.as_deref(), output_dir, &name, run)?;
+    let download = download(client, run, output_dir, bytes_max).await?;
+    let path = download.path;
 
     print(&format!("{}\n", path.display()))?;
-    let files = counted(incoming.files, "file");
-    let bytes = incoming.bytes;
-    match placed {
+    let files = counted(download.files, "file");
+    let bytes = download.bytes;
+    match download.placed {
         PlacementOutcome::New => note!("{files}, {bytes} bytes"),
-        PlacementOutcome::Updated if incoming.files == 0 => note!("the earlier copy is up to date"),
+        PlacementOutcome::Updated if download.files == 0 => note!("the earlier copy is up to date"),
         PlacementOutcome::Updated => note!("{files}, {bytes} bytes; updated the earlier copy"),
         PlacementOutcome::Own => note!("this is the coordinator's own run directory; nothing to download"),
+        PlacementOutcome::Outdated => {
+            note!(
+                "the run is still in progress, and the coordinator may be writing to this directory, so it is not updated"
+            );
+            hint!("fetch the run again when it has finished, or choose another `--output-dir`");
+            return Ok(path);
+        }
     }
 
     keep_terms(run, &path, working_dir);
@@ -131,6 +133,48 @@ async fn fetch_into(
         note!("the run is still in progress; fetch it again when it has finished");
     }
     Ok(path)
+}
+
+/// Where a run's files are now, and how many of them were sent.
+struct RunDownload {
+    path: PathBuf,
+    placed: PlacementOutcome,
+    files: u64,
+    bytes: u64,
+}
+
+/// Downloads the files of `run` that `output_dir` lacks.
+async fn download(
+    client: &CoordinatorConnection,
+    run: &SeenRun,
+    output_dir: &Path,
+    bytes_max: u64,
+) -> anyhow::Result<RunDownload> {
+    let name = dir_name(run);
+    let usual = output_dir.join(&name);
+    if place::is_original(&usual, Path::new(&run.dir)) {
+        return Ok(RunDownload {
+            path: usual,
+            placed: PlacementOutcome::Own,
+            files: 0,
+            bytes: 0,
+        });
+    }
+
+    let copy = place::find_copy(output_dir, &name, run.run);
+    let incoming = fetch_all(client, run.run, output_dir, copy.as_deref(), bytes_max).await?;
+    // An experiment's other runs are still worth fetching.
+    if incoming.files == 0 && copy.is_none() && run.experiment.is_none() {
+        bail!("run {} has no files yet", brief(run.run));
+    }
+
+    let (path, placed) = place::place(&incoming, copy.as_deref(), output_dir, &name, run)?;
+    Ok(RunDownload {
+        path,
+        placed,
+        files: incoming.files,
+        bytes: incoming.bytes,
+    })
 }
 
 /// Gives the run in `run_dir` the terms that a waiting command has saved, unless the coordinator has concluded it.

@@ -228,6 +228,22 @@ mod tests {
     }
 
     #[test]
+    fn changed_results_remove_the_html_report() {
+        let temp = tempfile::tempdir().unwrap();
+        let run_dir = RunDir::open(temp.path()).unwrap();
+        let keeps_page = |fixture: Fixture| {
+            run_dir.write_html("old".to_owned()).unwrap();
+            run_dir.write_reports(&fixture.run, &fixture.reader()).unwrap();
+            temp.path().join(HTML_REPORT_FILE).exists()
+        };
+        finished(temp.path());
+
+        assert!(!keeps_page(Fixture::sample()));
+        assert!(keeps_page(Fixture::sample()));
+        assert!(!keeps_page(Fixture::mixed()));
+    }
+
+    #[test]
     fn locked_state_falls_back_to_summary() {
         let temp = tempfile::tempdir().unwrap();
         let _held = PersistentState::open(&temp.path().join(STATE_DIR)).unwrap();

@@ -1,5 +1,5 @@
-//! Runs disk syncs concurrently. The disk schedules concurrent syncs better than sequential ones, and several can share
-//! one flush.
+//! Runs disk operations concurrently. The disk schedules concurrent operations better than sequential ones, and several
+//! syncs can share one flush.
 
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicUsize, Ordering};

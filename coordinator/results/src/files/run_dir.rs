@@ -12,6 +12,7 @@ mod problem_reader;
 pub mod tree;
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,6 +154,18 @@ impl RunDir {
     /// Fails if the file cannot be written.
     pub fn write_html(&self, page: String) -> Result<(), RunDirError> {
         self.write(vec![(HTML_REPORT_FILE.to_owned(), page.into())])
+    }
+
+    /// Removes REPORT.html, if there is one. It would show an outdated score once the run's results have changed.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be removed.
+    pub fn remove_html(&self) -> Result<(), RunDirError> {
+        let path = self.path().join(HTML_REPORT_FILE);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(RunDirError::write(&path, error)),
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     /// Sets the directory's modification time to now, which breaks its [seal](Self::is_sealed).

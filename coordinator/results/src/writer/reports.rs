@@ -95,6 +95,10 @@ impl RunDir {
         files.push((LEDGER_FILE.to_owned(), reports.ledger));
         files.push((REPORT_FILE.to_owned(), reports.readable.clone().into()));
 
+        if !self.directory.holds(REPORT_FILE, reports.readable.as_bytes()) {
+            self.remove_html()?;
+        }
+
         // summary.json gets its name last, because readers take it as a sign that the directory is complete.
         let mut batch = self.begin();
         batch.add_staged(checkpoint);

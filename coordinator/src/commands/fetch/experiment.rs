@@ -11,10 +11,9 @@ use roundhouse_results::model::terms::ComparisonTerms;
 use roundhouse_text::quote::plain;
 use roundhouse_text::run_id::brief;
 
-use super::{FetchArgs, dir_name, keep_terms, place};
+use super::{FetchArgs, RunDownload, download, keep_terms};
 use crate::client::CoordinatorConnection;
 use crate::client::experiments::SeenComparison;
-use crate::client::run_files::fetch_all;
 use crate::client::seen::SeenRun;
 use crate::console::exit_code::{WithHint as _, usage};
 use crate::console::messages::{hint, note, notice, warning};
@@ -41,8 +40,8 @@ pub(super) async fn fetch(
     let dir = args.output_dir.join(&args.run);
     let mut fetched = Vec::new();
     for run in runs.iter().rev().filter(|run| !run.is_held()) {
-        let fetching = fetch_run(client, run, &dir, args.bytes_max);
-        let path = fetching
+        let fetching = download(client, run, &dir, args.bytes_max);
+        let RunDownload { path, .. } = fetching
             .await
             .with_context(|| format!("fetch run {}", brief(run.run)))?;
 
@@ -63,24 +62,6 @@ pub(super) async fn fetch(
         notice!("the experiment is still in progress; fetch it again when it has finished");
     }
     print_conclusions(client, &fetched)
-}
-
-async fn fetch_run(
-    client: &CoordinatorConnection,
-    run: &SeenRun,
-    dir: &Path,
-    bytes_max: u64,
-) -> anyhow::Result<PathBuf> {
-    let name = dir_name(run);
-    let usual = dir.join(&name);
-    if place::is_original(&usual, Path::new(&run.dir)) {
-        return Ok(usual);
-    }
-
-    let copy = place::find_copy(dir, &name, run.run);
-    let incoming = fetch_all(client, run.run, dir, copy.as_deref(), bytes_max).await?;
-    let (path, _) = place::place(&incoming, copy.as_deref(), dir, &name, run)?;
-    Ok(path)
 }
 
 /// Prints the conclusions of each owner's latest command, and the caveats of all other runs.

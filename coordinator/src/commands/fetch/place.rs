@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use crate::client::run_files::incoming::IncomingRunDir;
 use crate::client::seen::SeenRun;
 use roundhouse_results::files::run_dir::error::RunDirError;
-use roundhouse_results::files::run_dir::rename_unless_taken;
+use roundhouse_results::files::run_dir::{RunDir, rename_unless_taken};
 use roundhouse_results::files::summary::SUMMARY_FILE;
 use roundhouse_results::model::summary::SummaryDocument;
 
@@ -32,6 +32,8 @@ pub enum PlacementOutcome {
     Updated,
     /// The destination is the coordinator's own run directory, and was left unchanged.
     Own,
+    /// The destination lacks some files, but was left unchanged, because the coordinator may be writing to it.
+    Outdated,
 }
 
 /// Returns the directory in `output_dir` that already holds files of `run`, if a download would go there.
@@ -64,15 +66,23 @@ pub fn place(
 
         // A copy that has lost its marker looks like the coordinator's directory under another path. That directory
         // would have all files of a run at rest.
-        let is_outdated = incoming.files > 0 && run.state.is_at_rest();
-        if placed == PlacementOutcome::Own && is_outdated && !is_original(&path, Path::new(&run.dir)) {
-            placed = PlacementOutcome::Updated;
+        if placed == PlacementOutcome::Own && incoming.files > 0 {
+            placed = if run.state.is_at_rest() {
+                PlacementOutcome::Updated
+            } else {
+                PlacementOutcome::Outdated
+            };
         }
 
         match placed {
-            PlacementOutcome::Own => return Ok((path, placed)),
+            PlacementOutcome::Own | PlacementOutcome::Outdated => return Ok((path, placed)),
             PlacementOutcome::Updated if incoming.files == 0 => return Ok((path, placed)),
-            PlacementOutcome::Updated => merge(incoming.path(), &path)?,
+            PlacementOutcome::Updated => {
+                if incoming.path().join(SUMMARY_FILE).exists() {
+                    RunDir::open(&path)?.remove_html()?;
+                }
+                merge(incoming.path(), &path)?;
+            }
             PlacementOutcome::New => {
                 match rename_unless_taken(incoming.path(), &path) {
                     Ok(()) => {}

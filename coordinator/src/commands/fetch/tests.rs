@@ -157,12 +157,44 @@ async fn coordinator_directory_is_left_unchanged() {
     let own = bench.here.path().join("out/run_20260209_153045");
     fs::create_dir_all(&own).unwrap();
     fs::write(own.join("summary.json"), SUMMARY).unwrap();
+    bench.fake.known().runs[0].dir = own.display().to_string();
     assert_eq!(bench.fetch().await.unwrap(), Path::new("out/run_20260209_153045"));
     let wanted = [
         ("baseline_results.json", SUMMARY),
         ("out/run_20260209_153045/summary.json", SUMMARY),
     ];
     assert_eq!(bench.files(), as_map(&wanted));
+}
+
+#[tokio::test]
+async fn outdated_directory_of_active_run_gives_no_summary() {
+    let bench = FetchFixture::with(file("a.txt", "a")).await;
+    let unmarked = bench.here.path().join("out/run_20260209_153045");
+    fs::create_dir_all(&unmarked).unwrap();
+    fs::write(unmarked.join("summary.json"), SUMMARY).unwrap();
+
+    bench.fetch().await.unwrap();
+
+    let wanted = [("out/run_20260209_153045/summary.json", SUMMARY)];
+    assert_eq!(bench.files(), as_map(&wanted));
+}
+
+#[tokio::test]
+async fn new_summary_removes_the_html_report() {
+    let bench = FetchFixture::with(file("a.txt", "a")).await;
+    let page = bench
+        .here
+        .path()
+        .join(bench.fetch().await.unwrap())
+        .join("REPORT.html");
+    fs::write(&page, "old").unwrap();
+
+    bench.fetch().await.unwrap();
+    assert!(page.exists());
+
+    bench.fake.known().files = file("summary.json", SUMMARY);
+    bench.fetch().await.unwrap();
+    assert!(!page.exists());
 }
 
 #[tokio::test]

@@ -100,7 +100,7 @@ impl DirectoryHandle {
     }
 
     /// Whether the file contains exactly `bytes`. Returns `false` for an unreadable file, so that it is rewritten.
-    fn holds(&self, name: &str, bytes: &[u8]) -> bool {
+    pub(crate) fn holds(&self, name: &str, bytes: &[u8]) -> bool {
         let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
         let Ok(fd) = rustix::fs::openat(&self.fd, name, flags, Mode::empty()) else {
             return false;
