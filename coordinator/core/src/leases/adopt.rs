@@ -13,7 +13,6 @@ use crate::effects::Effects;
 use crate::event::LinkId;
 use crate::job::JobState;
 use crate::leases::table::Lease;
-use crate::limits::health::ReplicaId;
 use crate::queue::role_of;
 use crate::record::StoreWrite;
 use crate::runs::pipeline::Run;
@@ -150,7 +149,7 @@ impl Coordinator {
 
         let process = self.fleet.process_of(worker);
         let mut lease = Lease::new(id, run.suspicion(&id), worker, process, now.monotonic_ms);
-        lease.replica = run.replica_in(&self.fleet, &id).map(ReplicaId::from_offer);
+        lease.replica = run.note_replica(&self.fleet, &id);
         self.leases.insert(new, lease);
         self.recount_broken(&id);
 

@@ -19,7 +19,6 @@ use crate::event::LinkId;
 use crate::job::JobState;
 use crate::leases::table::{Lease, PoisonSuspicion};
 use crate::limits::endpoint;
-use crate::limits::health::ReplicaId;
 use crate::limits::limiter::CallBacklog;
 use crate::queue::{LanePosition, VisitedTurns, role_of};
 use crate::record::StoreWrite;
@@ -371,11 +370,12 @@ impl Coordinator {
             is_named,
         });
 
+        let leased_checkpoint = run.leased_checkpoint.filter(|_| self.holds_session(run.spec.run));
         let needs = |endpoint| match (language, endpoint, method) {
             (Language::Python3, None, None) => JobRequirements::Nothing,
             (language, endpoint, method) => JobRequirements::Session {
                 endpoint,
-                checkpoint: run.checkpoint,
+                checkpoint: run.checkpoint.or(leased_checkpoint),
                 language,
                 method,
                 has_arguments: external.is_some_and(|method| !method.arguments.is_empty()),
@@ -450,7 +450,7 @@ impl Coordinator {
 
         let process = self.fleet.process_of(worker);
         let mut held = Lease::new(id, run.suspicion(&id), worker, process, now.monotonic_ms);
-        held.replica = run.replica_in(&self.fleet, &id).map(ReplicaId::from_offer);
+        held.replica = run.note_replica(&self.fleet, &id);
         self.leases.insert(lease, held);
 
         if is_record_changed {

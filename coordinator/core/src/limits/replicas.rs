@@ -54,6 +54,13 @@ impl Run {
         let name = job.replica.as_deref().or(self.record.endpoint.as_deref())?;
         fleet.offer_of(worker, name)
     }
+
+    /// Returns the replica of a session that has just been leased, and ties the run's next sessions to its checkpoint.
+    pub(crate) fn note_replica(&mut self, fleet: &Fleet, session: &JobId) -> Option<ReplicaId> {
+        let offer = self.replica_in(fleet, session)?;
+        self.leased_checkpoint = offer.checkpoint.or(self.leased_checkpoint);
+        Some(ReplicaId::from_offer(offer))
+    }
 }
 
 impl Coordinator {

@@ -165,6 +165,8 @@ pub(crate) struct Run {
     pub(crate) copy_stage: CopyStage,
     /// The hash of the model's files behind the run's own answers, if its workers serve the model themselves.
     pub(crate) checkpoint: Option<u64>,
+    /// The same hash for the sessions that are leased. It stands in for `checkpoint` until the first answer.
+    pub(crate) leased_checkpoint: Option<u64>,
 }
 
 /// The result of [`Run::reopen`].
@@ -225,6 +227,7 @@ impl Run {
             lengths: DurationEstimates::default(),
             trial: MethodTrial::default(),
             checkpoint: None,
+            leased_checkpoint: None,
             generation_open: 0,
             problems_open: 0,
             error_count: 0,

@@ -3,6 +3,7 @@
 use roundhouse_core::record::StoreWrite;
 use roundhouse_core::run::RunSpec;
 use roundhouse_core::{Effects, Event, ProgressEvent};
+use roundhouse_proto::link::Hello;
 use roundhouse_proto::{JobId, JobKind, Role, Work};
 
 use crate::expected::*;
@@ -67,6 +68,25 @@ fn session_needs_a_worker_with_its_endpoint() {
         ],
     );
     assert_eq!(bench.summary().endpoint.as_deref(), Some("deepseek"));
+}
+
+/// Builds the `Hello` of a worker with one slot, which serves the model from the files with the hash `checkpoint`.
+fn serving(worker: u8, checkpoint: u64) -> Box<Hello> {
+    let mut hello = hello_offering(worker, 1, &[("served", None)]);
+    hello.endpoints[0].checkpoint = Some(checkpoint);
+    hello
+}
+
+#[test]
+fn first_sessions_use_one_checkpoint() {
+    let spec = spec(3, |spec| use_endpoint(spec, Some("served")));
+    let session = |link, problem| [(link, generate(problem), Some("served".to_owned()))];
+    let mut bench = TestBench::new();
+    bench.on(submitted(&spec));
+
+    assert_eq!(granted(&bench.join_as(1, serving(1, 100))), session(1, 1));
+    assert_eq!(granted(&bench.join_as(2, serving(2, 200))), []);
+    assert_eq!(granted(&bench.join_as(3, serving(3, 100))), session(3, 2));
 }
 
 #[test]
