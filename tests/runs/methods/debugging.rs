@@ -317,6 +317,12 @@ fn quitting_the_debugger_prints_few_messages() {
         };
         assert!(after.lines().filter(is_message).count() <= 3, "{after}");
         assert_has(after, "you have left the debugger, so problem_001 has no score");
+        assert!(
+            after
+                .lines()
+                .all(|line| !line.contains("0.00%") || line.contains("100.00%")),
+            "{after}"
+        );
     }
 }
 

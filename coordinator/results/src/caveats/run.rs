@@ -120,8 +120,7 @@ impl SummaryDocument {
                 fill(texts.samples_not_generated, &[samples_not_generated])
             });
         }
-        // The error of a run's only sample says it all.
-        if *errors_counted_as_failed > 0 && *total > 1 {
+        if *errors_counted_as_failed > 0 {
             found
                 .add(CaveatKind::ErrorsAsFailures, |texts| {
                     fill(texts.errors_as_failures, &[errors_counted_as_failed, total])

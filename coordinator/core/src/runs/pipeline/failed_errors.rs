@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use roundhouse_proto::{ErrorCause, LOSS_REPEATS_MAX, SessionEvent, StopReason};
+use roundhouse_proto::{CrashKind, ErrorCause, LOSS_REPEATS_MAX, SessionEvent, StopReason};
 
 use super::{ProblemState, Run};
 use crate::views::outage::{ServerResponse, ends_in_outage};
@@ -27,6 +27,7 @@ impl Run {
             match error_cause(problem) {
                 Some(ErrorCause::Refusal) if !are_rejections_final => {}
                 Some(ErrorCause::Refusal) if !has_answer() => rejected_first_prompts.push(spec),
+                Some(ErrorCause::Crash) if has_left_debugger(problem) => {}
                 Some(ErrorCause::Crash | ErrorCause::Refusal) => _ = failed.insert(spec.position),
                 Some(ErrorCause::Loss) | None => {}
             }
@@ -70,6 +71,11 @@ fn server_response(problem: &ProblemState) -> ServerResponse {
 
 fn error_cause(problem: &ProblemState) -> Option<ErrorCause> {
     problem.generation()?.err().map(|failure| failure.cause)
+}
+
+/// Whether the user has ended the method, which therefore has not failed.
+fn has_left_debugger(problem: &ProblemState) -> bool {
+    matches!(problem.generation(), Some(Err(failure)) if failure.crash == Some(CrashKind::DebuggerQuit))
 }
 
 fn is_refused(problem: &ProblemState) -> bool {
