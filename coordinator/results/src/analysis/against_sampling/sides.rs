@@ -196,7 +196,7 @@ impl<'r> Side<'r> {
     ) -> Self {
         let mut problems = BTreeMap::<&str, Vec<Try<'_>>>::new();
         for (stage, run) in runs.iter().copied().enumerate() {
-            let has_outage = ends_in_outage(run.rows.iter().map(|row| (row.problem(), server_response(row))));
+            let has_outage = may_have_outage(run);
             for row in run.rows.iter().filter(|row| common.contains(id(row))) {
                 problems.entry(id(row)).or_default().push(Try::new(
                     row,
@@ -293,6 +293,19 @@ fn mark_refused_prompt(tries: &mut [Try<'_>]) {
             one.sample.public_score = Some(1.0);
         }
     }
+}
+
+/// Whether the run's rejected prompts may be due to the server. A run repeats them when its other sessions have ended, so
+/// one that has stopped earlier cannot tell.
+fn may_have_outage(run: &RunData) -> bool {
+    let is_stopped = run.rows.iter().any(|row| row.result == SampleOutcome::Open);
+    let are_rejections_final = run
+        .rows
+        .iter()
+        .any(|row| row.error_cause == Some(ErrorCause::Refusal) && row.counts_as_failed);
+    let responses = run.rows.iter().map(|row| (row.problem(), server_response(row)));
+
+    (is_stopped && !are_rejections_final) || ends_in_outage(responses)
 }
 
 impl<'r> Try<'r> {

@@ -211,6 +211,13 @@ fn refusals_that_last_until_the_end_are_an_outage() {
 }
 
 #[test]
+fn refusals_of_a_stopped_run_are_not_failures() {
+    let stopped = compare(&["Pf", "Pf", "Pf"], &["R", "O", "P"], 100);
+
+    assert_eq!((stopped.method.refused, stopped.method.missing), (0, 20));
+}
+
+#[test]
 fn refusal_in_a_later_stage_is_free() {
     let baseline = staged(&[&["ff"], &["FFP"]]);
 
