@@ -29,7 +29,7 @@ use serde::Serialize;
 use self::cell::{CellValue, ScoreCell, SharedSamples};
 use self::comparisons::{ComparedMethod, ComparisonRow};
 use self::ranking::Competitor;
-use self::scored_run::{LeftOutRun, ScoredRun};
+use self::scored_run::{LeftOutReason, LeftOutRun, ScoredRun};
 use self::settings::{RunSetting, distinguishing, grouped, listed};
 use self::shared_column::{PlacedRuns, SharedCell, SharedColumn};
 use super::judges::deciding_timeouts;
@@ -131,6 +131,15 @@ impl ScoreTable {
                 &cell.run,
             )
         });
+
+        // The same command can get the same id twice, but not the same start time.
+        let mut seen = BTreeSet::new();
+        let is_copy =
+            |run: &mut &'r ScoredRun| !run.run_id.is_empty() && !seen.insert((&run.run_id, &run.started));
+        left_out.extend(runs.extract_if(.., is_copy).map(|copy| LeftOutRun {
+            run: copy.cell.run.clone(),
+            reason: LeftOutReason::Copy,
+        }));
 
         let mut table = Self::arrange(&runs);
         let repeats = table.waiting_repeats();

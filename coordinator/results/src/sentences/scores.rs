@@ -41,6 +41,7 @@ words! {
         directory "运行目录为 {}" "the run directory is {}",
         no_results "未列入 {}：还没有结果" "Left out {}: it has no results yet",
         retry "未列入 {}：它只重试另一次运行中未通过的样本" "Left out {}: it only retries the failed samples of another run",
+        copy "未列入 {}：另一个目录中已有同一次运行" "Left out {}: another directory has the same run",
         superseded "未列入 {}：已被新的运行取代" "Left out {}: a new run has replaced it",
         unreadable "未列入 {}：{}" "Left out {}: {}",
     }

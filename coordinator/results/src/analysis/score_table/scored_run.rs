@@ -277,6 +277,8 @@ pub enum LeftOutReason {
     Retry,
     /// `run --new` has replaced the run.
     Superseded,
+    /// Another directory has the same run.
+    Copy,
     /// The run's files cannot be read.
     Unreadable(String),
 }

@@ -124,6 +124,7 @@ impl ScoreTable {
             LeftOutReason::NoResults => fill(words.no_results, &[&left_out.run]),
             LeftOutReason::Retry => fill(words.retry, &[&left_out.run]),
             LeftOutReason::Superseded => fill(words.superseded, &[&left_out.run]),
+            LeftOutReason::Copy => fill(words.copy, &[&left_out.run]),
             LeftOutReason::Unreadable(error) => fill(words.unreadable, &[&left_out.run, error]),
         }));
 
