@@ -132,7 +132,7 @@ services:
       <<: *settings
       ROUNDHOUSE_ACCESS: /run/access/worker.access
     # The sandbox needs these options; README.md explains why. Programs have no network access, and their worker can
-    # reach only the fleet's network.
+    # reach only the cluster's network.
     security_opt:
       - seccomp:seccomp-worker.json
       - apparmor:unconfined

@@ -1,4 +1,4 @@
-# The fleet of ../kubernetes with its state in your PostgreSQL, and with a standby. ../README.md has the commands.
+# The cluster of ../kubernetes with its state in your PostgreSQL, and with a standby. ../README.md has the commands.
 #
 # Put your own settings in an overlay: a kustomization.yaml that lists this directory under `resources`.
 

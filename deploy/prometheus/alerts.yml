@@ -12,7 +12,7 @@ groups:
           summary: No coordinator reports metrics
           description: Workers finish their jobs and wait for it. Start it again with the same data directory.
 
-      # A fleet is a job of Prometheus. It is expected to have a standby if it had one in the last 7 days.
+      # A cluster is a job of Prometheus. It is expected to have a standby if it had one in the last 7 days.
       - alert: RoundhouseStandbyMissing
         expr: >-
           max_over_time((max by (job) (roundhouse_standby_ready) == 1 and min by (job) (roundhouse_standby) == 0)[7d:5m])
@@ -20,7 +20,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The fleet {{ $labels.job }} has no standby that can take over"
+          summary: "The cluster {{ $labels.job }} has no standby that can take over"
           description: Start the second coordinator again. If it is running, its log says why it cannot use the store.
 
       - alert: RoundhouseCoordinatorStuck

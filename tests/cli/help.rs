@@ -20,7 +20,7 @@ fn help(program: &Path, command: &[String], flag: &str) -> String {
 
 /// The lines of a help text that list subcommands.
 fn command_lines(help: &str) -> Vec<&str> {
-    let headings = ["Commands:", "Run:", "Results:", "Fleet:", "Maintenance:"];
+    let headings = ["Commands:", "Run:", "Results:", "Cluster:", "Maintenance:"];
     let sections = help
         .split("\n\n")
         .filter(|section| headings.iter().any(|heading| section.starts_with(heading)));

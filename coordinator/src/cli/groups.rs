@@ -13,7 +13,7 @@ pub(super) const GROUPS: [(&str, &[&str]); 4] = [
         &["view", "show", "compare", "report", "export", "figures"],
     ),
     (
-        "Fleet",
+        "Cluster",
         &[
             "start", "submit", "status", "watch", "explain", "fetch", "pause", "resume", "priority",
             "cancel", "retry", "workers", "drain", "alloc", "health",

@@ -31,7 +31,7 @@ pub struct StoreArgs {
         help_heading = "Store"
     )]
     store_password_file: Option<PathBuf>,
-    /// Name of the fleet, which `--store` records; a coordinator of another fleet is then refused
+    /// Name of the cluster, which `--store` records; a coordinator of another cluster is then refused
     #[arg(long, value_name = "NAME", env = "ROUNDHOUSE_FLEET", help_heading = "Store")]
     fleet: Option<String>,
 }

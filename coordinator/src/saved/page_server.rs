@@ -56,7 +56,7 @@ impl PageServer {
         let is_public = !listen.ip().is_loopback();
         if is_public && (security.tls.is_none() || security.authenticator.is_none()) {
             return Err(exit_code::usage(format!(
-                "{listen} is open to other hosts, so the pages need the TLS and the credentials of a fleet"
+                "{listen} is open to other hosts, so the pages need the TLS and the credentials of a cluster"
             ))
             .hint(format!(
                 "serve them with `coordinator start --secure --view {listen}`, or leave them on 127.0.0.1 \

@@ -222,7 +222,7 @@ words! {
         workers "工作节点" "Workers",
         worker "工作节点" "Worker",
         no_workers "没有已连接的工作节点。" "No workers are connected.",
-        name_coordinator "要查看集群，请用 `--coordinator` 或 `--access` 指定协调器。" "To see a fleet, name its coordinator with `--coordinator` or `--access`.",
+        name_coordinator "要查看集群，请用 `--coordinator` 或 `--access` 指定协调器。" "To see a cluster, name its coordinator with `--coordinator` or `--access`.",
         evaluation "评估" "Evaluation",
         last_heard "距上次消息" "Silent for",
         cores "核数" "Cores",

@@ -152,7 +152,7 @@ impl<'a> KeyReader<'a> {
         // Without its address, the run would measure whatever the workers serve under the model's name.
         if matches!(key, "base-url" | "serve") {
             return Err(Diagnostic::new(format!(
-                "a fleet's workers have the addresses of the models, so `{key}` cannot be used"
+                "a cluster's workers have the addresses of the models, so `{key}` cannot be used"
             ))
             .hint("choose one of their endpoints with `endpoint = \"NAME\"`")
             .to_string());

@@ -34,12 +34,12 @@ impl PostgresStore {
 
         let (owner, hint) = match stored.as_deref() {
             Some(stored) => (
-                format!("the fleet {}", quoted(stored)),
-                "give each fleet a database of its own; to join that fleet, give its name with `--fleet`",
+                format!("the cluster {}", quoted(stored)),
+                "give each cluster a database of its own; to join that cluster, give its name with `--fleet`",
             ),
             None => (
-                "a fleet without a name".to_owned(),
-                "give each fleet a database of its own; to name that fleet, restart one of its coordinators with `--fleet`",
+                "a cluster without a name".to_owned(),
+                "give each cluster a database of its own; to name that cluster, restart one of its coordinators with `--fleet`",
             ),
         };
         Err(StoreError::Postgres {

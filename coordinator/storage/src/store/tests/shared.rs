@@ -347,10 +347,10 @@ fn another_fleet_is_refused() {
         error.to_string().split_once("belongs to ").unwrap().1.to_owned()
     };
     start(&server, own).unwrap().0.commit(&[job(1)]).unwrap();
-    assert_eq!(refusal(other, Some("b")), "a fleet without a name");
+    assert_eq!(refusal(other, Some("b")), "a cluster without a name");
     join(&server, own, Some("a")).unwrap();
     for (dir, fleet) in [(other, Some("b")), (other, None), (own, Some("b"))] {
-        assert_eq!(refusal(dir, fleet), "the fleet `a`");
+        assert_eq!(refusal(dir, fleet), "the cluster `a`");
     }
     join(&server, own, None).unwrap();
     join(&server, other, Some("a")).unwrap();
