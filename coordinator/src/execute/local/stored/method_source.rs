@@ -22,7 +22,7 @@ use crate::messages::list::MessageList;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const TOTAL_BYTES_MAX: u64 = 16 << 20;
-const SOURCE_EXTENSIONS: [&str; 6] = ["py", "txt", "md", "j2", "jinja", "jinja2"];
+const SOURCE_EXTENSIONS: [&str; 7] = ["py", "txt", "md", "j2", "jinja", "jinja2", "prompt"];
 /// Such files often hold passwords, so they have to pass a further check.
 const SETTINGS_EXTENSIONS: [&str; 3] = ["yaml", "yml", "toml"];
 
