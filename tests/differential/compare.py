@@ -13,7 +13,7 @@ A corpus is a text file, or a folder of `*.txt` files. Text before a file's firs
 
 `may-warn` accepts a failure that has a warning, although the program passes in plain Python.
 
-The public programs in docs/reference/evidence.md came from amazon-science/mxeval, CodeEval-Pro/CodeEval-Pro,
+The public programs in README.md came from amazon-science/mxeval, CodeEval-Pro/CodeEval-Pro,
 newfacade/LeetCodeDataset, KodCode-AI/kodcode and FudanSELab/ClassEval. In 583 of their 2,778 problems, the
 tests were joined. The one wrong program that passed has a test that uses `math` without importing it.
 """

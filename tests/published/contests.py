@@ -3,7 +3,7 @@
 `problemtools` judges the submissions of Kattis packages with both tools, and times them. It has no sandbox.
 `frontier` judges a random sample of Frontier-CS's published programs.
 
-Both judges get the same limits, and used CPython 3.11 for docs/reference/evidence.md. The ICPC contests have
+Both judges get the same limits, and used CPython 3.11 for the figures in README.md. The ICPC contests have
 few wrong submissions, so `--mutants` adds changed copies of correct ones.
 
 That page's figures for Frontier-CS predate our reading of `Ratio:`, whose rounding explains 6 of the 34

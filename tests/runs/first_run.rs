@@ -5,7 +5,7 @@ use std::fs;
 use roundhouse_tests::host::has_sandbox;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::terminal::{on_terminal, steady_lines};
-use roundhouse_tests::{TestDir, assert_has, mask};
+use roundhouse_tests::{TestDir, assert_has, entries, mask, workspace};
 use serde_json::json;
 
 use super::conclusions::viewed;
@@ -66,6 +66,25 @@ fn first_run_matches_its_snapshots() {
     golden("first_run_zh.txt", &screen_of(&place, "zh_CN.UTF-8", FIRST_RUN));
     let in_english = format!("{FIRST_RUN} --lang en");
     golden("first_run_en.txt", &screen_of(&place, "en_US.UTF-8", &in_english));
+
+    let run_dirs = entries(&place.path().join("baseline_outputs"));
+    for (run_dir, readme) in run_dirs.iter().zip(["README.zh.md", "README.md"]) {
+        let report = place
+            .path()
+            .join("baseline_outputs")
+            .join(run_dir)
+            .join("REPORT.txt");
+        let report = fs::read_to_string(report).unwrap();
+        assert!(report.ends_with(&end_of_report_in(readme)), "{readme}: {report}");
+    }
+    assert_eq!(run_dirs.len(), 2);
+}
+
+fn end_of_report_in(readme: &str) -> String {
+    let page = fs::read_to_string(workspace().join(readme)).unwrap();
+    let (_, rest) = page.split_once("<!-- end of the report -->\n```\n").unwrap();
+    let (lines, _) = rest.split_once("```").unwrap();
+    lines.to_owned()
 }
 
 #[test]
