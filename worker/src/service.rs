@@ -22,6 +22,7 @@ mod refusal_log;
 mod reply;
 mod request;
 mod test_start;
+mod unknown_fields;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +51,7 @@ use reply::NotJudged;
 pub(crate) use request::ServiceCapabilities;
 use request::{FusionRoute, RequestItems, SubmittedProgram};
 use roundhouse_judge::{LoadedEvaluation, SandboxPool};
+use unknown_fields::UnknownFieldLog;
 
 /// Time limit for receiving the body of a request.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -70,6 +72,7 @@ pub(crate) struct HttpJudgeService {
     credential: Option<Credential>,
     queue: Arc<RequestQueue>,
     refusals: RefusalLog,
+    unknown_fields: UnknownFieldLog,
     phase: watch::Sender<ShutdownPhase>,
 }
 
@@ -138,6 +141,7 @@ impl HttpJudgeService {
             offer,
             credential,
             refusals: RefusalLog::default(),
+            unknown_fields: UnknownFieldLog::default(),
             phase: watch::Sender::new(ShutdownPhase::Serving),
         })
     }
@@ -213,7 +217,7 @@ impl HttpJudgeService {
 
         let judged = match sandbox_fusion_route {
             Some(route) => {
-                let order = RequestItems::parse(route, &bytes, &self.offer)?;
+                let order = RequestItems::parse(route, &bytes, &self.offer, &self.unknown_fields)?;
                 drop(bytes);
                 self.judge(path, order, &mut place).await?
             }

@@ -1,9 +1,9 @@
 //! Parses requests into programs to judge. Parsing is deterministic, except for the random markers of `AutoEvalDataset`.
 //!
 //! The fields and defaults follow SandboxFusion's `sandbox/server/sandbox_api.py` and `sandbox/datasets/`. As in
-//! SandboxFusion, unknown fields are ignored. If a request asks for a higher limit than the service allows, the limit
-//! is lowered, because clients would count a refusal as a failed test. If a known field asks for anything else that is
-//! unsupported, the request is refused.
+//! SandboxFusion, unknown fields are allowed, but each is logged once. If a request asks for a higher limit than the
+//! service allows, the limit is lowered, because clients would count a refusal as a failed test. If a known field asks for
+//! anything else that is unsupported, the request is refused.
 
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ use super::field::RequestField;
 use super::files::RequestFiles;
 use super::refusal::ServiceRefusal;
 use super::test_start::MarkedScript;
+use super::unknown_fields::UnknownFieldLog;
 
 /// The maximum number of programs in a batch.
 const BATCH_MAX: usize = 4096;
@@ -37,6 +38,8 @@ const SHORT_TIMEOUT_MS: u64 = 10_000;
 const LONG_TIMEOUT_MS: u64 = 20_000;
 /// Maps SandboxFusion's language names to ours, where they differ.
 const OTHER_NAMES: [(&str, &str); 2] = [("python", "python3"), ("nodejs", "javascript")];
+/// SandboxFusion's fields of `config` that a request may have without effect, and that are therefore not logged.
+const UNUSED_CONFIG: [&str; 4] = ["compile_timeout", "is_fewshot", "language", "locale"];
 const NO_FILES: &str = "only `/run_code` takes files";
 
 /// The languages and resources that the service provides to programs.
@@ -126,10 +129,11 @@ impl RequestItems {
         route: FusionRoute,
         body: &[u8],
         offer: &ServiceCapabilities,
+        unknown: &UnknownFieldLog,
     ) -> Result<Self, ServiceRefusal> {
         Self::from_body(RequestField::parse(body)?, |request| match route {
-            FusionRoute::RunCode => run_code(request, offer),
-            FusionRoute::Submit => submit(request, offer),
+            FusionRoute::RunCode => run_code(request, offer, unknown),
+            FusionRoute::Submit => submit(request, offer, unknown),
         })
     }
 }
@@ -186,6 +190,7 @@ impl SubmittedProgram {
 fn run_code(
     mut request: RequestField,
     offer: &ServiceCapabilities,
+    unknown: &UnknownFieldLog,
 ) -> Result<SubmittedProgram, ServiceRefusal> {
     let stdin = request
         .take("stdin")?
@@ -197,6 +202,10 @@ fn run_code(
     let code = code(request.take("code")?)?;
     let language = language(&request.take("language")?, offer)?;
     let files = RequestFiles::parse(&mut request, language)?;
+
+    // SandboxFusion's clients always send this field, which has no effect here.
+    request.take("compile_timeout")?;
+    unknown.record("/run_code", "", &request.value);
 
     Ok(SubmittedProgram {
         code,
@@ -219,6 +228,7 @@ struct SubmitFields {
 fn submit(
     mut request: RequestField,
     offer: &ServiceCapabilities,
+    unknown: &UnknownFieldLog,
 ) -> Result<SubmittedProgram, ServiceRefusal> {
     let id = request.take("id")?;
     if !id.value.is_string() && !id.value.is_number() {
@@ -255,14 +265,22 @@ fn submit(
     // Clients omit `dataset_type` for a data set that SandboxFusion knows by name. A list of tests implies
     // `CommonOJDataset`, because no other type has such a list.
     let implied_class = is_list(&submission.row.value["test"]).then_some("CommonOJDataset");
-    match class.value.as_str().or(implied_class) {
+    let program = match class.value.as_str().or(implied_class) {
         Some("CommonOJDataset") => {
             let language = language(&config.take("language")?, offer)?;
             submission.with_outputs(language, offer)
         }
         Some("AutoEvalDataset") => submission.with_asserts(offer),
         _ => Err(class.expected("`CommonOJDataset` or `AutoEvalDataset`")),
+    }?;
+
+    // The keys of `provided_data` and `extra` differ between data sets, so none of them counts as unknown.
+    for name in UNUSED_CONFIG {
+        config.take(name)?;
     }
+    unknown.record("/submit", "", &request.value);
+    unknown.record("/submit", "config.", &config.value);
+    Ok(program)
 }
 
 /// Whether a value is a list, or a string with the JSON of one.

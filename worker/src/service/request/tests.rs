@@ -14,16 +14,20 @@ use crate::service::reply::{self, NotJudged};
 
 const MEMORY_BYTES: u64 = 2 << 30;
 
-fn parse(route: FusionRoute, body: &[u8]) -> Result<Vec<SubmittedProgram>, String> {
-    let offer = ServiceCapabilities {
+fn offer() -> ServiceCapabilities {
+    ServiceCapabilities {
         problems: Vec::new(),
         languages: vec![Language::Python3, Language::Cpp, Language::JavaScript],
         memory_bytes: MEMORY_BYTES,
         answer_memory_bytes_max: MEMORY_BYTES,
         start: StartMode::Fast,
         reuses_reports: true,
-    };
-    match RequestItems::parse(route, body, &offer).map_err(|refusal| refusal.to_string())? {
+    }
+}
+
+fn parse(route: FusionRoute, body: &[u8]) -> Result<Vec<SubmittedProgram>, String> {
+    let parsed = RequestItems::parse(route, body, &offer(), &UnknownFieldLog::default());
+    match parsed.map_err(|refusal| refusal.to_string())? {
         RequestItems::One(program) => Ok(vec![*program]),
         RequestItems::Batch(programs) => Ok(programs),
     }
@@ -325,4 +329,32 @@ fn fuzzed_requests_never_exceed_limits() {
         }
     });
     assert!(accepted >= played / 5, "{accepted} of {played}");
+}
+
+#[test]
+fn only_unknown_fields_are_logged() {
+    let log = UnknownFieldLog::default();
+    let send_twice = |(route, request): Sample| {
+        let batch = json!([request, request]).to_string();
+        RequestItems::parse(route, batch.as_bytes(), &offer(), &log).unwrap();
+    };
+
+    for usual in [run(), outputs(), asserts()] {
+        send_twice(usual);
+    }
+    assert_eq!(log.logged(), [""; 0]);
+
+    let mut misnamed_run = run();
+    misnamed_run.1["input"] = json!("1");
+    misnamed_run.1["unset"] = Value::Null;
+    let mut misnamed_submission = outputs();
+    misnamed_submission.1["language"] = json!("cpp");
+    misnamed_submission.1["config"]["timeout"] = json!(1);
+    send_twice(misnamed_run);
+    send_twice(misnamed_submission);
+
+    assert_eq!(
+        log.logged(),
+        ["/run_code input", "/submit config.timeout", "/submit language"]
+    );
 }
