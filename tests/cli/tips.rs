@@ -34,12 +34,30 @@ fn tip_names_what_was_meant() {
         ("coordinator dataset list --lnag en", "--lang"),
         ("coordinator --model m run", "run --model"),
         ("worker join --slost 2", "--slots"),
+        (
+            "coordinator submit --workers 2",
+            "worker join --role gen --slots N",
+        ),
+        (
+            "coordinator start --no-stream",
+            "worker join --role gen --no-stream",
+        ),
     ] {
         let error = refusal(command_line);
         let tips: Vec<&str> = error.lines().filter(|line| line.contains("tip:")).collect();
         assert_eq!(tips.len(), 1, "{command_line}: {error}");
         assert!(tips[0].contains(&format!("'{meant}'")), "{command_line}: {error}");
     }
+}
+
+#[test]
+fn address_for_a_cluster_is_sent_to_the_workers() {
+    let error = refusal("coordinator submit --base-url=http://127.0.0.1:1/v1");
+    assert!(
+        error.contains("'worker join --role gen --endpoint NAME=URL'"),
+        "{error}"
+    );
+    assert!(error.contains("here with '--endpoint NAME'"), "{error}");
 }
 
 #[test]

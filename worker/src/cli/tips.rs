@@ -1,7 +1,7 @@
 //! The tips for an unexpected argument, in both programs.
 //!
 //! Clap suggests any flag that has most letters in common with the argument. Among a hundred flags that is often a wrong
-//! one, so a tip here needs a typo, an abbreviation, or a known flag of another tool.
+//! one, so a tip here needs a typo, an abbreviation, a known flag of another tool, or a flag that belongs to a worker.
 
 use std::ffi::OsString;
 
@@ -27,7 +27,30 @@ const OTHER_NAMES: [(&str, &[&str]); 14] = [
     ("--eval-workers", &["num-process-evaluate"]),
     ("--generate-only", &["generation-only"]),
 ];
-/// The flags of those tools that only look like one of ours.
+/// The subcommands that describe a run for a cluster.
+const CLUSTER_COMMANDS: [&str; 2] = ["submit", "start"];
+/// The flags of `run` that belong to the workers in a cluster, each with the arguments of `worker join` that replace it.
+const WORKER_FLAGS: [(&str, &str); 15] = [
+    ("base-url", "--role gen --endpoint NAME=URL"),
+    (
+        "api-key-file",
+        "--role gen --endpoint NAME=URL --api-key-file FILE",
+    ),
+    ("serve", "--role gen --serve COMMAND --model MODEL"),
+    ("serve-timeout", "--role gen --serve COMMAND --serve-timeout TIME"),
+    ("no-stream", "--role gen --no-stream"),
+    ("first-token-timeout", "--role gen --first-token-timeout TIME"),
+    ("next-token-timeout", "--role gen --next-token-timeout TIME"),
+    ("answers", "--role gen --answers DIR"),
+    ("answers-id", "--role gen --answers DIR --answers-id ID"),
+    ("workers", "--role gen --slots N"),
+    ("eval-workers", "--role eval --slots N"),
+    ("python", "--role eval --python PATH"),
+    ("allow-loopback", "--role eval --allow-loopback"),
+    ("allow-weak-isolation", "--role eval --allow-weak-isolation"),
+    ("i-know-this-is-unsafe", "--role eval --i-know-this-is-unsafe"),
+];
+/// The flags of other tools that only look like one of ours.
 const FALSE_FRIENDS: [&str; 3] = ["evaluate", "timeout", "tp"];
 /// The most edits that a typo has.
 const EDITS_MAX: usize = 2;
@@ -67,7 +90,8 @@ fn correct_tip(
         let is_meant = flag_named(command, "benchmark").is_some() && is_benchmark(&argument);
         is_meant.then(|| format!("--benchmark {argument}"))
     };
-    let similar = if argument.starts_with("--") && counterpart.is_none() {
+    let for_workers = worker_tips(&argument, command);
+    let similar = if argument.starts_with("--") && counterpart.is_none() && for_workers.is_empty() {
         similar_flag(&name, command)
     } else {
         None
@@ -98,6 +122,9 @@ fn correct_tip(
             "use '{valid}{counterpart}{valid:#}' instead"
         ))];
     }
+    if !for_workers.is_empty() {
+        tips = for_workers;
+    }
     if !tips.is_empty() {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
     }
@@ -122,6 +149,28 @@ fn counterpart_of(name: &str, command: &Command) -> Option<&'static str> {
 
     let takes_value = !ours.contains('<') || flag.to_string() == ours;
     takes_value.then_some(ours)
+}
+
+/// Returns the tips for a flag of `run` that a cluster's workers take instead of `command`.
+fn worker_tips(argument: &str, command: &Command) -> Vec<StyledStr> {
+    let name = argument.strip_prefix("--").unwrap_or_default().replace('_', "-");
+    let Some((_, arguments)) = WORKER_FLAGS.into_iter().find(|(flag, _)| *flag == name) else {
+        return Vec::new();
+    };
+    if !CLUSTER_COMMANDS.contains(&command.get_name()) {
+        return Vec::new();
+    }
+
+    let valid = command.get_styles().get_valid();
+    let mut tips = vec![format!(
+        "in a cluster, this setting belongs to the workers; start them with '{valid}worker join {arguments}{valid:#}'"
+    )];
+    if arguments.contains("--endpoint") {
+        tips.push(format!(
+            "if the workers have several endpoints, choose one here with '{valid}--endpoint NAME{valid:#}'"
+        ));
+    }
+    tips.into_iter().map(StyledStr::from).collect()
 }
 
 /// Returns the flag of which `name` is a misspelling, or the only one that it abbreviates.
