@@ -181,13 +181,15 @@ impl RunInputs {
     /// Resolves the inputs for judging existing programs.
     ///
     /// # Errors
-    /// Fails if the benchmark is unknown, or if it has to be downloaded and the samples are missing.
+    /// Fails if the benchmark or its split is unknown, or if it has to be downloaded and the samples are missing.
     pub fn for_samples(
         options: &RunOptions,
         samples: &SampleSource,
         messages: &mut MessageList,
     ) -> anyhow::Result<Self> {
         let benchmark = BenchmarkChoice::from_flag(options.benchmark.as_deref(), messages)?;
+        check_split(options, benchmark.as_ref())?;
+
         let path = &samples.path;
         if let Some(choice) = &benchmark
             && choice.needs_download(&options.problems)
@@ -234,6 +236,7 @@ impl RunInputs {
             messages,
         )?;
         presets::check_stop(&options.stop)?;
+        check_split(options, benchmark.as_ref())?;
         if options.prefill {
             presets::check_prefill(options, benchmark.as_ref().and_then(BenchmarkChoice::protocol))?;
         }
@@ -413,6 +416,16 @@ impl RunInputs {
             }
         }
     }
+}
+
+/// Refuses a `--split` that the named benchmark lacks, before its problems are downloaded.
+fn check_split(options: &RunOptions, choice: Option<&BenchmarkChoice>) -> anyhow::Result<()> {
+    if let Some(choice) = choice
+        && let Some(split) = &options.selection.split
+    {
+        roundhouse_dataset::check_split(choice.benchmark, &choice.name(), split)?;
+    }
+    Ok(())
 }
 
 /// Lists the problems in `paths`, or in the benchmark's own files if `paths` is empty. Notes which files were read.

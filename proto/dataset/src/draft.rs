@@ -15,9 +15,12 @@ use crate::benchmark::LayoutChoice;
 use crate::benchmark::template::Template;
 use crate::container::{CellKind, DataFile, SheetColumns, folded};
 use crate::rows::{is_name, texts_of};
+use crate::statement_fields::{
+    STATEMENTS, StatementGuess, StatementSection, missing_sections, section_names,
+};
 use crate::test_fields::{TESTS, TestGuess, has_content, is_copy};
 use crate::value::{FieldProjection, JsonObject, RowValue};
-use crate::{Benchmark, BenchmarkError, DataSetLimits, DatasetError};
+use crate::{Benchmark, BenchmarkError, ContainerFormat, DataSetLimits, DatasetError, wrapped_rows};
 
 /// The number of rows that are examined.
 const ROWS_MAX: usize = 50;
@@ -25,13 +28,25 @@ const ROWS_MAX: usize = 50;
 const EXAMPLE_CHARS_MAX: usize = 110;
 
 // The usual names of each part of a problem, most likely first.
-const IDS: &str = "task_id id question_id problem_id instance_id name slug title";
-const STATEMENTS: &str = "prompt statement question problem description instruction text task question_content \
-    skeleton stub prefix intent";
+const IDS: &str = "task_id id question_id problem_id instance_id src_uid name slug title";
 const SOLUTIONS: &str = "canonical_solution solution reference_solution solution_code reference_code reference \
     ground_truth correct_program correct_code fixed_code code answer completion middle";
 const WRONG_SOLUTIONS: &str = "buggy_solution buggy_program buggy_code incorrect_solution";
+const WRONG_SOLUTION_LISTS: &str = "incorrect_solutions wrong_solutions";
+const STARTERS: &str = "starter_code starter";
+const EXAMPLE_PAIRS: &str =
+    "sample_input sample_output sample_inputs sample_outputs example_input example_output";
 const FUNCTIONS: &str = "entry_point function function_name func_name fn_name class_name";
+/// The keys for a problem's own limits, each with the usual names of its field. A number needs a name that has its unit.
+const NUMERIC_LIMITS: [(&str, &str); 3] = [
+    ("time_limit_ms", "time_limit_ms"),
+    ("memory_limit_bytes", "memory_limit_bytes"),
+    ("memory_limit_mib", "memory_limit_mib memory_limit_mb"),
+];
+const WORDED_LIMITS: [(&str, &str); 2] = [
+    ("time_limit_words", "time_limit"),
+    ("memory_limit_words", "memory_limit"),
+];
 /// Texts that only programs in one language have, in the order in which they decide. `None` is Python.
 const LANGUAGE_MARKS: [(&str, Option<&str>); 15] = [
     ("#include", Some("cpp")),
@@ -64,7 +79,7 @@ pub struct BenchmarkDraft {
     pub missing: Vec<&'static str>,
     /// The fields whose public tests count for no score.
     pub unscored: Vec<String>,
-    /// The fields whose tests are only in comments, because they could change the extended benchmark's verdicts.
+    /// The fields whose tests are only in comments, because they could change verdicts.
     pub uncounted: Vec<String>,
     /// Whether tests were found, and all of them are public.
     pub has_only_public_tests: bool,
@@ -93,7 +108,12 @@ pub enum DraftError {
 }
 
 /// The first rows of a file, of which there is at least one.
-struct FirstRows(Vec<JsonObject>);
+struct FirstRows {
+    rows: Vec<JsonObject>,
+    container: ContainerFormat,
+    /// The fields that hold the outputs of another field's inputs.
+    outputs: Vec<String>,
+}
 
 /// The fields that seem to hold the main parts of a problem.
 struct FieldGuesses<'r> {
@@ -105,7 +125,9 @@ struct FieldGuesses<'r> {
     /// A field or a tag. `None` is Python.
     language: Option<&'r str>,
     tests: Vec<TestGuess>,
-    /// The fields of the input and the output, if a row has no other tests.
+    /// The pairs of fields that stand beside tests with code. They may be in a form that only that code understands.
+    uncounted: Vec<TestGuess>,
+    /// The fields of the input and the output, if a row has no other tests than a pair of examples.
     pair: Option<(&'r str, &'r str)>,
 }
 
@@ -137,14 +159,20 @@ impl BenchmarkDraft {
         if guesses.tests.is_empty() && guesses.pair.is_none() {
             missing.push("the tests");
         }
+        if !missing.is_empty()
+            && let Some(refusal) = wrapped_rows::for_problems(&DataFile::open(path, DataSetLimits::DEFAULT)?)
+        {
+            return Err(refusal.into());
+        }
 
         Ok(Self {
             candidates: guesses.candidates(name),
             rules,
             missing,
-            uncounted: Vec::new(),
+            uncounted: guesses.uncounted.iter().map(|test| test.field.clone()).collect(),
             unscored: guesses.unscored(),
             has_only_public_tests: !guesses.tests.is_empty()
+                && guesses.pair.is_none()
                 && guesses.tests.iter().all(|test| test.is_public),
         })
     }
@@ -163,8 +191,14 @@ impl<'r> FieldGuesses<'r> {
             .text_field("language lang programming_language", is_other_language)
             .or_else(|| rows.language_of_code(statement, solutions.first().copied()));
 
-        let tests = rows.distinct_tests(language.is_some());
-        let pair = if tests.is_empty() {
+        let mut tests = rows.distinct_tests(language.is_some());
+        let has_code = tests.iter().any(TestGuess::is_code);
+        let uncounted = tests
+            .extract_if(.., |test| has_code && test.output.is_some())
+            .collect();
+
+        let is_example_pair = |test: &TestGuess| test.is_public && test.output.is_some();
+        let pair = if tests.iter().all(is_example_pair) {
             let input = rows.named("inputs input").next();
             let output = rows.named("outputs output expected_output expected").next();
             input.zip(output)
@@ -179,6 +213,7 @@ impl<'r> FieldGuesses<'r> {
             solutions,
             language,
             tests,
+            uncounted,
             pair,
         }
     }
@@ -192,6 +227,23 @@ impl<'r> FieldGuesses<'r> {
         public.iter().map(|test| test.field.clone()).collect()
     }
 
+    /// Joins the field `main` with the sections that its text lacks, and with the examples.
+    fn joined_statement(&self, main: &str) -> StatementGuess {
+        let examples = self
+            .tests
+            .iter()
+            .find_map(|test| test.examples_template(&self.rows.rows));
+        StatementGuess::joining(main, &self.rows.sections_beside(main), examples.as_deref())
+    }
+
+    /// Guesses the whole statement. If a solution is joined with it, it is code, to which no prose can be added.
+    fn whole_statement(&self, form: &str) -> StatementGuess {
+        match self.statement {
+            Some(main) if form != "continued" && self.suffix.is_none() => self.joined_statement(main),
+            main => StatementGuess::without(&self.rows.sections_beside(main.unwrap_or_default())),
+        }
+    }
+
     /// Writes a `benchmark.toml` for each form of each possible solution. `name` is the path of the rows' file.
     fn candidates(&self, name: &str) -> Vec<String> {
         let common = self.template_variables(name);
@@ -200,7 +252,8 @@ impl<'r> FieldGuesses<'r> {
         let render = |solution: Option<&str>, form: &str| {
             let is_continued = form == "continued";
             let known_code = self.known_code(solution, form);
-            let guess = context! { solution, known_code, form, is_continued, ..common.clone() };
+            let whole = self.whole_statement(form).template_variables();
+            let guess = context! { solution, known_code, whole, form, is_continued, ..common.clone() };
             template
                 .render(&JsonObject::default(), &[("guess", guess)])
                 .expect("the template prints only the guesses that exist")
@@ -280,14 +333,14 @@ impl<'r> FieldGuesses<'r> {
             None => rows.text_field(FUNCTIONS, is_name),
             Some(_) => None,
         };
-        let solutions = rows
-            .named("solutions")
-            .next()
-            .or_else(|| rows.named(SOLUTIONS).find(|name| is_list(name)));
+        let solutions = rows.named("solutions").next().or_else(|| {
+            rows.named(SOLUTIONS)
+                .find(|name| is_list(name) && self.solutions.is_empty())
+        });
 
         let identifiers = || first.names().filter(|name| is_name(name));
         let code_field =
-            identifiers().find(|name| rows.tests_in(name, false).is_some_and(|test| test.key != "field"));
+            identifiers().find(|name| rows.tests_in(name, false).is_some_and(|test| test.is_code()));
         let check_start = identifiers().find(|name| {
             rows.first_text(name)
                 .trim_end()
@@ -295,6 +348,8 @@ impl<'r> FieldGuesses<'r> {
         });
 
         let tests: Vec<minijinja::Value> = self.tests.iter().map(TestGuess::template_variables).collect();
+        let uncounted: Vec<minijinja::Value> =
+            self.uncounted.iter().map(TestGuess::template_variables).collect();
         let fields: Vec<String> = first
             .0
             .iter()
@@ -302,13 +357,16 @@ impl<'r> FieldGuesses<'r> {
             .collect();
 
         context! {
-            name, function, solutions, code_field, check_start, tests, fields,
+            name, function, solutions, code_field, check_start, tests, uncounted, fields,
             statement => self.statement,
             suffix => self.suffix,
             language => self.language,
             pair => self.pair,
             unscored => self.unscored(),
             wrong => rows.in_any_row(WRONG_SOLUTIONS).next(),
+            wrong_list => rows.named(WRONG_SOLUTION_LISTS).next(),
+            limits => rows.limits(),
+            starter => rows.in_any_row(STARTERS).next(),
             id => self.id(),
             has_list => code_field.is_some_and(is_list),
         }
@@ -317,12 +375,13 @@ impl<'r> FieldGuesses<'r> {
 
 impl FirstRows {
     fn read(path: &Path) -> Result<Self, DatasetError> {
-        let usual_names = [IDS, STATEMENTS, SOLUTIONS, FUNCTIONS, TESTS];
+        let usual_names = [IDS, STATEMENTS, SOLUTIONS, FUNCTIONS, TESTS, EXAMPLE_PAIRS];
         let mut columns = SheetColumns::default();
         columns.add(
             CellKind::Text,
             usual_names.into_iter().flat_map(str::split_whitespace),
         );
+        columns.add(CellKind::Text, section_names());
 
         let mut file = DataFile::open(path, DataSetLimits::DEFAULT)?.with_columns(columns);
         match Self::from_file(&file) {
@@ -348,11 +407,19 @@ impl FirstRows {
                 path: file.path.clone(),
             });
         }
-        Ok(Self(rows))
+
+        let mut first = Self {
+            rows,
+            container: reader.container,
+            outputs: Vec::new(),
+        };
+        let pairs = first.names().into_iter().filter_map(|name| first.pair_in(name));
+        first.outputs = pairs.filter_map(|pair| pair.output).collect();
+        Ok(first)
     }
 
     fn first(&self) -> &JsonObject {
-        &self.0[0]
+        &self.rows[0]
     }
 
     /// Returns the built-in benchmark that recognises the rows. The layout of training sets fits too many to count.
@@ -364,16 +431,36 @@ impl FirstRows {
     /// Returns the fields of all rows, in the order in which they first appear.
     fn names(&self) -> Vec<&str> {
         let mut seen = BTreeSet::new();
-        self.0
+        self.rows
             .iter()
             .flat_map(JsonObject::names)
             .filter(|name| seen.insert(*name))
             .collect()
     }
 
+    /// Returns the `key` and the `field` of each of a problem's own limits, for `draft.j2`.
+    fn limits(&self) -> Vec<minijinja::Value> {
+        let has_unit = |name: &&str| self.first_text(name).contains(char::is_alphabetic);
+        let numeric = NUMERIC_LIMITS
+            .into_iter()
+            .filter_map(|(key, names)| Some((key, self.named(names).next()?)));
+        let worded = WORDED_LIMITS
+            .into_iter()
+            .filter_map(|(key, names)| Some((key, self.named(names).find(has_unit)?)));
+        numeric
+            .chain(worded)
+            .map(|(key, field)| context! { key, field })
+            .collect()
+    }
+
+    /// Returns the sections of the statement that the field `main` lacks.
+    fn sections_beside(&self, main: &str) -> Vec<StatementSection<'_>> {
+        missing_sections(&self.rows, |row| row.text(main).unwrap_or_default().to_owned())
+    }
+
     /// Returns the first non-empty text that any row has in a field, or an empty string if there is none.
     fn first_text(&self, name: &str) -> &str {
-        self.0
+        self.rows
             .iter()
             .filter_map(|row| row.text(name))
             .find(|text| !text.is_empty())
@@ -413,7 +500,7 @@ impl FirstRows {
 
     /// Returns the fields that have one of `names`, in any letter case and with any spaces or underscores.
     fn named(&self, names: &'static str) -> impl Iterator<Item = &str> {
-        let fields = || self.0.iter().flat_map(JsonObject::names);
+        let fields = || self.rows.iter().flat_map(JsonObject::names);
         names
             .split(' ')
             .filter_map(move |name| fields().find(|field| folded(field) == folded(name)))
@@ -422,12 +509,16 @@ impl FirstRows {
     /// Returns the first of `names` whose value is a text that `fits`, in all rows.
     fn text_field(&self, names: &'static str, fits: impl Fn(&str) -> bool) -> Option<&str> {
         self.named(names)
-            .find(|name| self.0.iter().all(|row| row.text(name).is_some_and(&fits)))
+            .find(|name| self.rows.iter().all(|row| row.text(name).is_some_and(&fits)))
     }
 
     fn is_id(&self, name: &str) -> bool {
-        let ids: BTreeSet<String> = self.0.iter().filter_map(|row| row.get(name)?.as_id()).collect();
-        ids.len() == self.0.len()
+        let ids: BTreeSet<String> = self
+            .rows
+            .iter()
+            .filter_map(|row| row.get(name)?.as_id())
+            .collect();
+        ids.len() == self.rows.len()
     }
 
     /// Guesses the tests in all fields, apart from the copies of an earlier field in the same tier.
@@ -442,7 +533,7 @@ impl FirstRows {
             let is_original = |earlier: &TestGuess| {
                 earlier.is_public == guess.is_public
                     && self
-                        .0
+                        .rows
                         .iter()
                         .all(|row| is_copy(row, &guess.field, &earlier.field))
             };
@@ -455,8 +546,12 @@ impl FirstRows {
 
     /// Guesses the form of the tests in a field, from its first value that is not empty.
     fn tests_in(&self, name: &str, is_joined: bool) -> Option<TestGuess> {
+        if self.outputs.iter().any(|output| output == name) {
+            return None;
+        }
+
         let values: Vec<&RowValue> = self
-            .0
+            .rows
             .iter()
             .filter_map(|row| row.get(name))
             .filter(|value| !value.is_null() && value.as_text() != Some(""))
@@ -464,8 +559,19 @@ impl FirstRows {
         let example = values.iter().find(|value| has_content(value))?;
 
         Some(TestGuess {
-            is_optional: values.len() < self.0.len(),
-            ..TestGuess::new(name, example, is_joined)?
+            is_optional: values.len() < self.rows.len(),
+            ..self
+                .pair_in(name)
+                .or_else(|| TestGuess::new(name, example, is_joined))?
         })
+    }
+
+    /// Guesses that a field has the inputs of a pair of fields, from the first row in which it is not empty.
+    fn pair_in(&self, name: &str) -> Option<TestGuess> {
+        let row = self
+            .rows
+            .iter()
+            .find(|row| row.get(name).is_some_and(has_content))?;
+        TestGuess::from_pair(name, row, self.container)
     }
 }

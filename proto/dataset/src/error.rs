@@ -29,6 +29,12 @@ pub enum DatasetError {
         display_path(path)
     )]
     NoFiles { path: PathBuf },
+    /// The path is, or leads to, a problem in the layout in which the authors of APPS publish it.
+    #[error(
+        "`{}` is in the original layout of APPS, with a directory for each problem, which Roundhouse does not read",
+        display_path(path)
+    )]
+    ProblemDirectories { path: PathBuf },
     /// A directory has too many entries to be a data set.
     #[error("the directory `{}` has more than {entries_max} files", display_path(path))]
     TooManyFiles { path: PathBuf, entries_max: usize },
@@ -110,6 +116,18 @@ pub enum DatasetError {
     /// The file is not a data set.
     #[error("`{}` is not a data set: it is {found}", display_path(path))]
     Foreign { path: PathBuf, found: String },
+    /// The file is one JSON object, and its rows are in a list inside it.
+    #[error(
+        "`{}` is one JSON object, and its rows are inside it, under the key {}",
+        display_path(path),
+        quoted(key)
+    )]
+    WrappedRows {
+        path: PathBuf,
+        key: String,
+        /// The shell command that writes the rows to a file of their own.
+        command: String,
+    },
     /// The rows or columns have an unknown schema.
     #[error(
         "`{}` has rows of an unknown schema, with the fields {}; known are the rows of {}",
@@ -244,6 +262,16 @@ impl DatasetError {
                 return or_fetch("check the name");
             }
             Self::NoFiles { .. } => return or_fetch("name the files themselves"),
+            Self::ProblemDirectories { .. } => {
+                "`--benchmark apps` without `--problems` downloads the same problems as rows, and `apps:train` those for \
+                 training; for problems of your own, write a JSON Lines file with `problem_id`, `question`, \
+                 `input_output` and `solutions` in each row"
+            }
+            Self::WrappedRows { command, .. } => {
+                return Some(format!(
+                    "extract them with `{command}`, and name the new file instead"
+                ));
+            }
             Self::Foreign { found, .. } if found.contains("git-lfs") => {
                 return or_fetch("run `git lfs pull` where it came from");
             }

@@ -32,6 +32,13 @@ const STATE_FILE: &str = "state.json";
 const INFO_FILE: &str = "dataset_info.json";
 /// The file that identifies a run directory.
 const REPORT_FILE: &str = "REPORT.txt";
+/// The files that the directory of a problem has in the original layout of APPS. The first is its statement.
+const PROBLEM_FILES: [&str; 4] = [
+    "question.txt",
+    "input_output.json",
+    "solutions.json",
+    "metadata.json",
+];
 
 /// A reason to suspect that a set of files does not form exactly one data set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -62,6 +69,13 @@ pub enum FileSetIssue {
     UnknownFields(Vec<String>),
     /// The rows seem to be for infilling, and the benchmark is not.
     UnreadSuffix,
+    /// The rows have sections of the statement in fields that the benchmark does not read.
+    UnreadSections {
+        /// The names of those fields.
+        fields: Vec<String>,
+        /// The command that drafts a benchmark for the rows.
+        draft_command: String,
+    },
     /// A file in the directory was skipped because it contains no problems.
     LeftOut(PathBuf),
     /// A directory or a zip beside contest packages was skipped.
@@ -119,6 +133,11 @@ impl Diagnose for FileSetIssue {
                  after the answer, right answers will fail",
             )
             .hint("use `--benchmark humaneval-infilling`, or set `fields.suffix` in your own benchmark"),
+            Self::UnreadSections { fields, draft_command } => Diagnostic::new(format!(
+                "the rows seem to have parts of the statement in {}, which this benchmark does not show to a model",
+                listed(fields)
+            ))
+            .hint(format!("to include them, draft a benchmark with `{draft_command}`")),
             Self::LeftOut(path) => Diagnostic::new(format!(
                 "`{}` is left out: it has no rows of a known benchmark",
                 display_path(path)
@@ -182,6 +201,8 @@ pub(crate) fn find(paths: &[PathBuf], bounds: DataSetLimits) -> Result<Vec<Candi
                     found_in: Some(path.clone()),
                 });
             }
+        } else if is_problem_file(path) {
+            return Err(DatasetError::ProblemDirectories { path: path.clone() });
         } else {
             files.push(CandidateFile {
                 path: path.clone(),
@@ -391,6 +412,8 @@ fn in_directory(top: &Path, bounds: DataSetLimits) -> Result<Vec<PathBuf>, Datas
                 if is_searched {
                     waiting.push((path, depth + 1));
                 }
+            } else if is_problem_file(&path) {
+                return Err(DatasetError::ProblemDirectories { path: top.to_owned() });
             } else if name.is_unfinished() && !name.is_table() {
                 return Err(DatasetError::Doubtful {
                     path: top.to_owned(),
@@ -411,6 +434,27 @@ fn in_directory(top: &Path, bounds: DataSetLimits) -> Result<Vec<PathBuf>, Datas
         return Err(DatasetError::NoFiles { path: top.to_owned() });
     }
     Ok(files)
+}
+
+/// Refuses a directory in the original layout of APPS, without reading any rows.
+///
+/// # Errors
+/// Fails only for that layout.
+pub fn refuse_problem_directories(directory: &Path) -> Result<(), DatasetError> {
+    match in_directory(directory, DataSetLimits::DEFAULT) {
+        Err(error @ DatasetError::ProblemDirectories { .. }) => Err(error),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Whether a file is one of the [`PROBLEM_FILES`], in a directory that has the statement and another one of them.
+fn is_problem_file(path: &Path) -> bool {
+    let [statement, others @ ..] = PROBLEM_FILES;
+    let is_beside = |name: &str| path.with_file_name(name).is_file();
+
+    PROBLEM_FILES.iter().any(|name| path.ends_with(name))
+        && is_beside(statement)
+        && others.into_iter().any(is_beside)
 }
 
 /// Whether a file is named like a spreadsheet.

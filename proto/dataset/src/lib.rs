@@ -36,8 +36,10 @@ pub mod samples;
 mod selection;
 pub mod sent;
 mod spool;
+mod statement_fields;
 mod test_fields;
 mod value;
+mod wrapped_rows;
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -54,11 +56,14 @@ pub use benchmark::{Benchmark, BenchmarkError, RowLayout};
 use container::DataFile;
 pub use error::{DatasetError, RowError};
 pub use fields::RowFields;
-pub use files::{FileSetIssue, is_one_series, missing_shards, sort_key as natural_order};
+pub use files::{
+    FileSetIssue, is_one_series, missing_shards, refuse_problem_directories, sort_key as natural_order,
+};
 pub use listing::{LoadedDataset, ProblemHead, UnpackedProblem};
 pub use rows::python::to_json as python_to_json;
 pub use selection::{
-    ProblemSelection, SelectionError, SupportedProblems, UnsupportedRule, select, select_supported, window,
+    ProblemSelection, SelectionError, SupportedProblems, UnsupportedRule, check_split, select,
+    select_supported, window,
 };
 pub use spool::{BlobPlace, BlobSpool, HashedBlob};
 

@@ -2,6 +2,7 @@
 
 mod problem;
 mod unpack;
+mod unread_sections;
 pub(crate) mod unused_tests;
 
 use std::collections::HashSet;
@@ -23,7 +24,9 @@ use crate::fields::PROGRAM_FIELDS;
 use crate::files::{self, CandidateFile, FileSetIssue};
 use crate::rows::with_roots;
 use crate::value::{FieldProjection, JsonObject};
-use crate::{Compression, ContainerFormat, DataSetLimits, DatasetInfo, HashedBlob, RowFields, RowPurpose};
+use crate::{
+    Compression, ContainerFormat, DataSetLimits, DatasetInfo, HashedBlob, RowFields, RowPurpose, wrapped_rows,
+};
 
 /// The field in which data sets for infilling have the code after the answer.
 pub(crate) const SUFFIX_FIELD: &str = "suffix";
@@ -303,6 +306,10 @@ pub(crate) fn list_paths(
     let mut loaded = list(files)?;
     loaded.suggested = loaded.find_suggested();
     doubts.extend(field_doubts(&loaded.info.layout, &loaded.fields));
+    // A reward needs no statement.
+    if choice.purpose == RowPurpose::Score {
+        doubts.extend(unread_sections::find(&loaded));
+    }
 
     Ok(LoadedDataset {
         paths: paths.to_vec(),
@@ -396,11 +403,20 @@ fn recognise(
         Err(error) if error.is_row_on_several_lines() && file.allow_indented_rows(is_problem) => {
             first_row(&file)?
         }
+        Err(error) if error.is_row_on_several_lines() => {
+            return Err(wrapped_rows::for_problems(&file).unwrap_or(error));
+        }
         first => first?,
     };
 
     let mut layout = None;
     if let Some(row) = first {
+        if !is_problem(&row)
+            && let Some(refusal) = wrapped_rows::for_problems(&file)
+        {
+            return Err(refusal);
+        }
+
         // If the user specified a benchmark, every row is accepted as belonging to it. When there are several files,
         // also require a problem statement. Otherwise, a file that holds only ids would add nonexistent problems.
         layout = choice
@@ -446,7 +462,10 @@ fn layout_as_spelt(file: &DataFile, choice: LayoutChoice<'_>) -> Option<Arc<RowL
 /// Whether an unrecognised file is well-formed and merely contains something other than problems. Examples are settings
 /// files and result files, which often consist of a single multi-line object.
 fn is_unrelated_file(path: &Path, error: &DatasetError, bounds: DataSetLimits) -> bool {
-    if matches!(error, DatasetError::UnknownSchema { .. }) {
+    if matches!(
+        error,
+        DatasetError::UnknownSchema { .. } | DatasetError::WrappedRows { .. }
+    ) {
         return true;
     }
     if !error.is_row_on_several_lines() {

@@ -5,6 +5,7 @@
 //! `answer` extracts the row's programs.
 
 mod answer;
+mod faults;
 mod harness;
 mod ids;
 mod run_dir;
@@ -20,12 +21,17 @@ use roundhouse_proto::amounts::{counted, plural};
 use roundhouse_text::quote::quoted;
 
 use self::answer::{AnswerFields, MatchedRow, RowAnswer};
+use self::faults::{FaultKind, RowFault};
 use self::ids::ProblemIds;
 use self::source::SampleRow;
 use self::unused_ids::{IdReading, UnusedIds};
+use super::container::DataFile;
 use super::error::joined;
 use super::value::RowValue;
-use super::{BasePromptError, DatasetError, LoadedDataset, ProblemHead, RowLayout, UnpackedProblem};
+use super::{
+    BasePromptError, Compression, DataSetLimits, DatasetError, LoadedDataset, ProblemHead, RowLayout,
+    UnpackedProblem, wrapped_rows,
+};
 
 /// The maximum number of samples per problem.
 pub const SAMPLES_MAX: usize = 1_000;
@@ -165,6 +171,8 @@ pub struct SampleSet {
     by_position: BTreeMap<u32, Vec<RowAnswer>>,
     /// For each problem position, the number of samples that an unfinished run has not generated.
     not_generated: BTreeMap<u32, usize>,
+    /// The rows whose answers are unusable, in file order. They count only if their problems are selected.
+    faults: Vec<RowFault>,
     /// The number of samples for each id that is not in the data set.
     unknown: BTreeMap<String, usize>,
     /// The number of samples that belong to other variants of the benchmark.
@@ -202,7 +210,14 @@ impl SamplesError {
             Self::Languages { .. } => {
                 "judge the programs of each language by themselves, from a file of their own"
             }
-            Self::Summary { .. } | Self::Row { .. } | Self::TooMany { .. } => return None,
+            Self::Summary { path, .. } => {
+                return Some(format!(
+                    "a file with `summary` and `results` is read as a run's summary.json; if another tool wrote it, extract \
+                     its rows with `{}`, and name the new file instead",
+                    wrapped_rows::command(path, Compression::None, ".results[]")
+                ));
+            }
+            Self::Row { .. } | Self::TooMany { .. } => return None,
         };
         Some(hint.to_owned())
     }
@@ -212,8 +227,25 @@ impl SampleSet {
     /// Reads the samples for a data set's problems from a file or directory.
     ///
     /// # Errors
-    /// The error identifies the file, the row and the expected value.
+    /// The error identifies the file, the row and the expected value. A bad answer to a known problem is left to
+    /// [`Self::check`].
     pub fn read(
+        path: &Path,
+        loaded: &LoadedDataset,
+        options: SampleOptions,
+        read_summary: SummaryReader,
+    ) -> Result<Self, SamplesError> {
+        Self::from_rows_at(path, loaded, options, read_summary).map_err(|error| match error {
+            SamplesError::Row { .. }
+            | SamplesError::UnknownProblems { .. }
+            | SamplesError::File(DatasetError::Foreign { .. }) => {
+                wrapped_samples(path, loaded).map_or(error, SamplesError::File)
+            }
+            other => other,
+        })
+    }
+
+    fn from_rows_at(
         path: &Path,
         loaded: &LoadedDataset,
         options: SampleOptions,
@@ -254,54 +286,52 @@ impl SampleSet {
         }
 
         let fields = AnswerFields::classify(&mut matched, loaded, options)?;
-        if let Some(first) = matched.iter().find(|matched| fields.null_count(matched.row) > 0) {
-            return Err(SamplesError::NullAnswers {
-                path,
-                place: first.row.place.clone(),
-                count: matched.iter().map(|matched| fields.null_count(matched.row)).sum(),
-            });
-        }
-
         for row in &matched {
-            samples.add(row, &fields, default_language, &path)?;
+            if let Err(kind) = samples.add(row, &fields, default_language) {
+                samples.faults.push(RowFault {
+                    position: row.problem.position,
+                    path: path.clone(),
+                    place: row.row.place.clone(),
+                    kind,
+                });
+            }
         }
         Ok(samples)
     }
 
-    /// Adds the samples in a row of the file at `path`.
+    /// Adds the samples in a row, unless one of them is unusable.
     fn add(
         &mut self,
         matched: &MatchedRow<'_>,
         fields: &AnswerFields<'_>,
         default_language: Language,
-        path: &Path,
-    ) -> Result<(), SamplesError> {
+    ) -> Result<(), FaultKind> {
         let MatchedRow { row, problem, .. } = matched;
         if answer::is_not_generated(row) {
             *self.not_generated.entry(problem.position).or_default() += 1;
             return Ok(());
         }
 
-        let language = language_of(row)
-            .map_err(|why| row.error(path, why))?
+        let null_count = fields.null_count(row);
+        if null_count > 0 {
+            return Err(FaultKind::Nulls { count: null_count });
+        }
+        let found = language_of(row)
+            .map_err(FaultKind::Malformed)?
             .unwrap_or(default_language);
-        let expected = *self.language.get_or_insert(language);
-        if language != expected {
-            return Err(SamplesError::Languages {
-                path: path.to_owned(),
-                place: row.place.clone(),
-                found: language,
-                expected,
-            });
+        let new_answers = fields.samples(matched).map_err(FaultKind::Malformed)?;
+
+        let expected = *self.language.get_or_insert(found);
+        if found != expected {
+            return Err(FaultKind::Language { found, expected });
         }
 
-        let new_answers = fields.samples(matched).map_err(|why| row.error(path, why))?;
         let answers = self.by_position.entry(problem.position).or_default();
-        answers.extend(new_answers);
-        if answers.len() > SAMPLES_MAX {
+        if answers.len() + new_answers.len() > SAMPLES_MAX {
             let id = problem.source_id.clone();
-            return Err(SamplesError::TooMany { id });
+            return Err(FaultKind::TooMany { id });
         }
+        answers.extend(new_answers);
         Ok(())
     }
 
@@ -343,12 +373,14 @@ impl SampleSet {
         }
     }
 
-    /// Checks that every problem has a sample and that all samples have been generated. If `is_partial` is set, only
-    /// checks that at least one problem has a sample.
+    /// Checks that the answers to `problems` are usable, that every problem has a sample and that all samples have been
+    /// generated. If `is_partial` is set, one problem with a sample is enough.
     ///
     /// # Errors
-    /// Fails if samples are missing.
+    /// Fails if samples are unusable or missing.
     pub fn check(&self, problems: &[&ProblemHead], is_partial: bool) -> Result<(), SamplesError> {
+        faults::check(&self.faults, problems)?;
+
         let not_generated = |problem: &&ProblemHead| self.not_generated.get(&problem.position);
         if !is_partial && let Some(first) = problems.iter().find(|problem| not_generated(problem).is_some()) {
             return Err(SamplesError::Unfinished {
@@ -411,6 +443,17 @@ impl SampleSet {
         let answers = self.by_position.get(&problem.position).into_iter().flatten();
         answers.map(|answer| answer.sample(problem, prefix)).collect()
     }
+}
+
+/// Returns the refusal of a file whose samples are inside an object. A pipe cannot be read again to find out.
+fn wrapped_samples(path: &Path, loaded: &LoadedDataset) -> Option<DatasetError> {
+    if !path.is_file() {
+        return None;
+    }
+
+    let file = DataFile::open(path, DataSetLimits::DEFAULT).ok()?;
+    let ids = ProblemIds::new(loaded);
+    wrapped_rows::for_samples(&file, |object| ids.id_in(object).is_ok())
 }
 
 /// Looks up a language by its name, its tag, or a file name such as `go_test.go`.

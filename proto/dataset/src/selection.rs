@@ -1,9 +1,10 @@
 //! Selects a run's problems according to `--ids`, `--split`, `--since`, `--until`, `--filter`, `--difficulty`,
 //! `--subset` and `--limit`.
 
+mod split;
 mod supported;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::ops::RangeInclusive;
 
 use jiff::civil::Date;
@@ -12,8 +13,10 @@ use roundhouse_proto::run::benchmark::DateWindow;
 use roundhouse_proto::run::category::count_difficulties;
 use roundhouse_proto::{Digest, Language};
 
+pub use self::split::check_split;
+use self::split::retain_split;
 pub use self::supported::{SupportedProblems, UnsupportedRule, select_supported};
-use super::error::{RowError, joined};
+use super::error::{RowError, joined, listed};
 use super::{LoadedDataset, ProblemHead};
 use roundhouse_text::quote::quoted;
 
@@ -91,7 +94,15 @@ pub enum SelectionError {
         title: String,
         split: String,
         known: Vec<String>,
+        /// The variants of the benchmark that the user named, as `--benchmark` takes them.
+        variants: Vec<String>,
     },
+    /// What the benchmark's authors call a split is a variant here.
+    #[error(
+        "{} is a variant of `{benchmark}`, and `--split` cannot choose a variant",
+        quoted(split)
+    )]
+    SplitIsVariant { benchmark: String, split: String },
     /// No problem's id is in the split's range.
     #[error(
         "searched {}, but none has an id from {} to {} (`--split`)",
@@ -153,6 +164,14 @@ impl SelectionError {
             Self::UnknownSplit { known, .. } if !known.is_empty() => {
                 &format!("its splits are {}", joined(known, ", "))
             }
+            Self::UnknownSplit { variants, .. } if variants.len() > 1 => &format!(
+                "leave out `--split`, and choose a variant with `--benchmark`: {}",
+                listed(variants)
+            ),
+            Self::SplitIsVariant { benchmark, split } => &format!(
+                "leave out `--split`, and write `--benchmark {benchmark}:{split}`; that reads the variant's own files, \
+                 unless `--problems` names others"
+            ),
             Self::UnknownDifficulty { known, .. } if !known.is_empty() => {
                 &format!("the difficulties are {}", joined(known, ", "))
             }
@@ -226,53 +245,6 @@ pub fn select<'p>(
     }
 
     Ok(limited(selected, selection))
-}
-
-/// Applies `--split`.
-fn retain_split(
-    selected: &mut Vec<&ProblemHead>,
-    loaded: &LoadedDataset,
-    split: &str,
-) -> Result<(), SelectionError> {
-    let Some(ids) = loaded.info.layout.splits.get(split).cloned() else {
-        return retain_split_of_files(selected, loaded, split);
-    };
-
-    let candidates = selected.len();
-    // An id may have a prefix, as in `Mbpp/11`.
-    let number = |problem: &ProblemHead| problem.source_id.rsplit('/').next()?.parse().ok();
-    selected.retain(|problem| number(problem).is_some_and(|number| ids.contains(&number)));
-
-    if selected.is_empty() {
-        return Err(SelectionError::NotInSplit { ids, candidates });
-    }
-    Ok(())
-}
-
-/// Applies a `--split` that is no range of ids.
-fn retain_split_of_files(
-    selected: &mut Vec<&ProblemHead>,
-    loaded: &LoadedDataset,
-    split: &str,
-) -> Result<(), SelectionError> {
-    let layout = &loaded.info.layout;
-    let mut known: BTreeSet<&str> = loaded.problems.iter().flat_map(ProblemHead::splits).collect();
-    if !known.contains(split) {
-        known.extend(layout.splits.keys().map(String::as_str));
-        return Err(SelectionError::UnknownSplit {
-            title: layout.title.clone(),
-            split: split.to_owned(),
-            known: known.into_iter().map(str::to_owned).collect(),
-        });
-    }
-
-    selected.retain(|problem| problem.is_in(split));
-    if selected.is_empty() {
-        return Err(SelectionError::IdsOutsideSplit {
-            split: split.to_owned(),
-        });
-    }
-    Ok(())
 }
 
 /// Checks that the dates of the selected problems are readable, and that the data set has any.
@@ -558,8 +530,12 @@ mod tests {
             none.to_string(),
             "searched 1 problem, but none has an id from 11 to 510 (`--split`)"
         );
-        let other = chosen(&loaded("humaneval", &["HumanEval/11"], &[]), &test).unwrap_err();
-        assert_eq!(other.to_string(), "HumanEval has no split `test` (`--split`)");
+        let dev = ProblemSelection {
+            split: Some("dev"),
+            ..test
+        };
+        let other = chosen(&loaded("humaneval", &["HumanEval/11"], &[]), &dev).unwrap_err();
+        assert_eq!(other.to_string(), "HumanEval has no split `dev` (`--split`)");
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use minijinja::context;
 
+use crate::ContainerFormat;
+use crate::container::folded;
 use crate::rows::{checks_nothing, is_name, nested, texts_of};
 use crate::value::{JsonObject, RowValue};
 
@@ -15,6 +17,14 @@ const PUBLIC: &str = "public example sample visible given";
 const EXAMPLES: &str = "example sample given";
 /// Parts that override those of [`PUBLIC`].
 const HIDDEN: &str = "hidden private invisible";
+/// The words for an input, each with a word for its output.
+const PAIR_WORDS: [(&str, &str); 3] = [
+    ("input", "output"),
+    ("input", "expectedoutput"),
+    ("stdin", "stdout"),
+];
+/// Parts of the names of fields that only describe inputs and outputs.
+const NO_PAIRS: &str = "format spec desc section constraint type name file";
 
 /// A guess at one entry of `tests`.
 #[derive(Clone)]
@@ -22,6 +32,8 @@ pub(crate) struct TestGuess {
     pub(crate) field: String,
     pub(crate) key: &'static str,
     pub(crate) value: String,
+    /// The field with the expected outputs, if `field` has only the inputs.
+    pub(crate) output: Option<String>,
     pub(crate) is_public: bool,
     /// Whether the tests can run as plain scripts, as those that do not count must.
     pub(crate) is_script: bool,
@@ -38,7 +50,7 @@ impl TestGuess {
         }
 
         let (key, value) = test_entry(name, example, is_joined)?;
-        let is_public = has_part(name, PUBLIC) && !has_part(name, HIDDEN);
+        let is_public = is_public(name);
         // Tests that do not count run as plain scripts, which would not call those in pytest's form.
         let is_script = key != "field" && !example.to_json().contains("def test");
 
@@ -46,11 +58,85 @@ impl TestGuess {
             field: name.to_owned(),
             key,
             value,
+            output: None,
             is_public,
             is_script,
             is_unscored: is_public && is_script && has_part(name, EXAMPLES),
             is_optional: false,
         })
+    }
+
+    /// Guesses that the field `name` of `row` has inputs, if another field has their outputs.
+    pub(crate) fn from_pair(name: &str, row: &JsonObject, container: ContainerFormat) -> Option<Self> {
+        let output = output_field(name, row.names())?;
+        let values = [row.get(name)?, row.get(output)?];
+
+        let is_pair = match values {
+            [RowValue::List(inputs), RowValue::List(outputs)] => inputs.len() == outputs.len(),
+            // Only the cells of a sheet are decoded. Elsewhere, the text of a list would become a single test.
+            [RowValue::Text(_), RowValue::Text(_)]
+                if values.iter().all(|value| texts_of(value).is_some()) =>
+            {
+                container == ContainerFormat::Csv
+            }
+            [RowValue::Text(_), RowValue::Text(_)] => {
+                [TESTS, PUBLIC, HIDDEN].iter().any(|parts| has_part(name, parts))
+            }
+            _ => false,
+        };
+
+        is_pair.then(|| Self {
+            field: name.to_owned(),
+            key: "input",
+            value: name.to_owned(),
+            output: Some(output.to_owned()),
+            is_public: is_public(name),
+            is_script: false,
+            is_unscored: false,
+            is_optional: false,
+        })
+    }
+
+    /// Whether the tests are code, as opposed to inputs and outputs.
+    pub(crate) fn is_code(&self) -> bool {
+        self.key != "field" && self.output.is_none()
+    }
+
+    /// Returns the part of a statement's template that shows these tests, if they are examples and `rows` have them as
+    /// texts.
+    pub(crate) fn examples_template(&self, rows: &[JsonObject]) -> Option<String> {
+        let field = &self.field;
+        let is_readable = is_name(field) && self.output.as_deref().is_none_or(is_name);
+        if !self.is_public || !has_part(field, EXAMPLES) || self.is_code() || !is_readable {
+            return None;
+        }
+
+        let fields = || [field].into_iter().chain(&self.output);
+        let all_values = |fits: fn(&RowValue) -> bool| {
+            let values = rows
+                .iter()
+                .flat_map(|row| fields().filter_map(|name| row.get(name)));
+            values.filter(|value| has_content(value)).all(fits)
+        };
+        let example = |input: &str, output: &str| {
+            format!(
+                "\nExample input:\n{{{{ {input} | trim_end }}}}\nExample output:\n{{{{ {output} | trim_end }}}}\n"
+            )
+        };
+
+        let body = match &self.output {
+            Some(output) if all_values(|value| texts_of(value).is_some()) => {
+                let example = example("example", &format!("({output} | texts)[loop.index0]"));
+                format!("{{% for example in {field} | texts %}}\n{example}{{% endfor %}}\n")
+            }
+            Some(output) if all_values(|value| value.as_text().is_some()) => example(field, output),
+            None if all_values(has_text_pairs) => {
+                let example = example("example.input", "example.output");
+                format!("{{% for example in {field} %}}\n{example}{{% endfor %}}\n")
+            }
+            Some(_) | None => return None,
+        };
+        Some(format!("{{% if {field} %}}\n{body}{{% endif %}}\n"))
     }
 
     /// Returns the guess as a variable of `draft.j2`.
@@ -59,6 +145,7 @@ impl TestGuess {
             field => self.field.as_str(),
             key => self.key,
             value => self.value.as_str(),
+            output => self.output.as_deref(),
             is_public => self.is_public,
             is_optional => self.is_optional,
         }
@@ -67,13 +154,17 @@ impl TestGuess {
     /// Writes the entry as an inline table of TOML.
     pub(crate) fn to_toml(&self) -> String {
         let value = serde_json::Value::from(self.value.as_str());
+        let output = match self.output.as_deref() {
+            Some(field) => format!(", output = {}", serde_json::Value::from(field)),
+            None => String::new(),
+        };
         let tier = if self.is_public { ", tier = \"public\"" } else { "" };
         let last = if self.is_unscored {
             "scored = false"
         } else {
             "optional = true"
         };
-        format!("{{ {} = {value}{tier}, {last} }}", self.key)
+        format!("{{ {} = {value}{output}{tier}, {last} }}", self.key)
     }
 }
 
@@ -81,6 +172,21 @@ impl TestGuess {
 pub(crate) fn sounds_like_tests(name: &str) -> bool {
     let without_contest = name.to_lowercase().replace("contest", "");
     has_part(&without_contest, TESTS) && !has_part(name, NO_TESTS)
+}
+
+/// Returns the one of `names` that differs from `name` only in having a word for the output in place of that for the input.
+pub(crate) fn output_field<'n>(name: &str, mut names: impl Iterator<Item = &'n str>) -> Option<&'n str> {
+    let name = folded(name);
+    let counterparts: Vec<String> = PAIR_WORDS
+        .into_iter()
+        .filter(|(input, _)| name.contains(input))
+        .map(|(input, output)| name.replace(input, output))
+        .collect();
+
+    if counterparts.is_empty() || has_part(&name, NO_PAIRS) {
+        return None;
+    }
+    names.find(|other| counterparts.contains(&folded(other)))
 }
 
 /// Whether a value shows what its field holds. A sheet has an empty list as text.
@@ -109,6 +215,16 @@ fn lines_of(value: &RowValue) -> Option<Vec<String>> {
     let texts = texts_of(value).or_else(|| Some(vec![value.as_text()?.to_owned()]))?;
     let lines = texts.iter().flat_map(|text| text.lines()).map(str::trim_end);
     Some(lines.filter(|line| !line.is_empty()).map(str::to_owned).collect())
+}
+
+fn is_public(name: &str) -> bool {
+    has_part(name, PUBLIC) && !has_part(name, HIDDEN)
+}
+
+/// Whether a value is a list of objects, each with a text in `input` and in `output`.
+fn has_text_pairs(value: &RowValue) -> bool {
+    let is_pair = |test: &RowValue| matches!(test, RowValue::Object(test) if test.text("input").and(test.text("output")).is_some());
+    matches!(value, RowValue::List(tests) if tests.iter().all(is_pair))
 }
 
 fn has_part(name: &str, parts: &str) -> bool {

@@ -54,6 +54,20 @@ pub fn run(args: &NewArgs) -> anyhow::Result<()> {
     let file = problems
         .canonicalize()
         .with_context(|| format!("read `{}`", problems.display()))?;
+    if !file.is_file() {
+        roundhouse_dataset::refuse_problem_directories(problems)?;
+        let kind = if file.is_dir() {
+            "a directory"
+        } else {
+            "a pipe or a device"
+        };
+        return Err(exit_code::usage(format!(
+            "`{}` is {kind}, but a draft needs a file",
+            problems.display()
+        ))
+        .hint("name one file; the draft can list more of them later"));
+    }
+
     let inside = directory
         .canonicalize()
         .ok()
@@ -62,15 +76,11 @@ pub fn run(args: &NewArgs) -> anyhow::Result<()> {
         Some(relative) => Some(relative.as_os_str()),
         None => problems.file_name(),
     };
-    let name = match name.and_then(|name| name.to_str()) {
-        Some(name) if file.is_file() => name,
-        _ => {
-            return Err(exit_code::usage(format!(
-                "`{}` is not a file with a name in UTF-8",
-                problems.display()
-            ))
-            .hint("name one file; the draft can list more of them later"));
-        }
+    let Some(name) = name.and_then(|name| name.to_str()) else {
+        return Err(
+            exit_code::usage(format!("the name of `{}` is not UTF-8", problems.display()))
+                .hint("rename the file"),
+        );
     };
     let named = benchmark.as_deref().map(built_in).transpose()?;
     let draft = match BenchmarkDraft::from_file(problems, name, named) {

@@ -1,4 +1,4 @@
-//! Drafts a `benchmark.toml` that extends a built-in benchmark, and adds nothing that could change a verdict.
+//! Drafts a `benchmark.toml` that extends a built-in benchmark, and adds no test that could change a verdict.
 
 use std::path::Path;
 
@@ -8,9 +8,10 @@ use roundhouse_proto::Language;
 use super::{BenchmarkDraft, DraftError, DraftRules, FieldGuesses, ROWS_MAX};
 use crate::benchmark::template::Template;
 use crate::listing::unused_tests;
+use crate::statement_fields::{StatementGuess, missing_sections};
 use crate::test_fields::TestGuess;
 use crate::value::JsonObject;
-use crate::{Benchmark, DatasetError, LoadedDataset, RowError};
+use crate::{Benchmark, DatasetError, LoadedDataset, RowError, RowLayout};
 
 /// What a draft adds to the benchmark that it extends.
 struct Extension<'a> {
@@ -20,6 +21,7 @@ struct Extension<'a> {
     /// Whether the rows lack the benchmark's own field for ids.
     needs_id: bool,
     id: Option<&'a str>,
+    statement: StatementGuess,
     /// The public tests that only methods run.
     unscored: Vec<TestGuess>,
     /// The tests that are only written as comments, because they would count for the score.
@@ -47,6 +49,7 @@ pub(super) fn draft(
         name,
         needs_id: false,
         id: guesses.id(),
+        statement: StatementGuess::without(&[]),
         unscored: Vec::new(),
         uncounted: Vec::new(),
     };
@@ -61,6 +64,7 @@ pub(super) fn draft(
         reading => reading?,
     };
 
+    extension.statement = whole_statement(&reading.loaded.info.layout, guesses);
     for (_, guess) in unused_tests::guesses(&reading.loaded) {
         extension.add_tests(guess, path);
     }
@@ -91,6 +95,25 @@ pub(super) fn draft(
         uncounted: fields(&extension.uncounted),
         has_only_public_tests: !reading.loaded.info.layout.has_hidden_tests(),
     })
+}
+
+/// Adds the sections that the layout does not read. That is safe only if its statement is one field of prose, which it is
+/// where all tests are inputs and outputs.
+fn whole_statement(layout: &RowLayout, guesses: &FieldGuesses<'_>) -> StatementGuess {
+    let statement = &layout.mapping.statement;
+    let rows = guesses.rows;
+    let main = statement
+        .plain_names()
+        .into_iter()
+        .find(|name| rows.first().text(name).is_some());
+
+    match main {
+        Some(main) if layout.mapping.has_only_pairs() => guesses.joined_statement(main),
+        Some(_) | None => {
+            let sections = missing_sections(&rows.rows, |row| statement.text(row).unwrap_or_default());
+            StatementGuess::without(&sections)
+        }
+    }
 }
 
 impl Extension<'_> {
@@ -139,6 +162,7 @@ impl Extension<'_> {
             name => self.name,
             needs_id => self.needs_id,
             id => self.id,
+            whole => self.statement.template_variables(),
             unscored => entries(&self.unscored),
             uncounted => entries(&self.uncounted),
         };

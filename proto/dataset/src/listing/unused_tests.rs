@@ -9,7 +9,7 @@ use roundhouse_proto::run::benchmark::{TestsRemedy, UnusedTests};
 use super::LoadedDataset;
 use crate::Benchmark;
 use crate::error::draft_command;
-use crate::test_fields::{TestGuess, has_content, is_copy, sounds_like_tests};
+use crate::test_fields::{TestGuess, has_content, is_copy, output_field, sounds_like_tests};
 use crate::value::FieldProjection;
 
 /// Returns the unused fields, each with its remedy. `named` is the benchmark that the user chose.
@@ -27,10 +27,11 @@ pub(super) fn find(loaded: &LoadedDataset, named: Option<&Benchmark>) -> Vec<Unu
 /// Reads rows only until each unknown field with a likely name has shown a value, and has differed from the known ones.
 pub(crate) fn guesses(loaded: &LoadedDataset) -> Vec<(&Path, TestGuess)> {
     let known = loaded.info.layout.known_fields();
+    let output_of = |name: &str| output_field(name, loaded.fields.names());
     let mut undecided: BTreeSet<&str> = loaded
         .fields
         .names()
-        .filter(|name| sounds_like_tests(name) && !known.contains(name))
+        .filter(|name| (sounds_like_tests(name) || output_of(name).is_some()) && !known.contains(name))
         .collect();
     let is_joined = loaded.info.language.is_some_and(|language| !language.is_python());
 
@@ -41,7 +42,8 @@ pub(crate) fn guesses(loaded: &LoadedDataset) -> Vec<(&Path, TestGuess)> {
         }
 
         // A run does not need these fields, so one that cannot be decoded must not stop it.
-        let projection = FieldProjection::from_names(undecided.iter().copied());
+        let outputs = undecided.iter().filter_map(|name| output_of(name));
+        let projection = FieldProjection::from_names(undecided.iter().copied().chain(outputs));
         let Ok(mut rows) = file.rows(&projection) else {
             continue;
         };
@@ -51,7 +53,8 @@ pub(crate) fn guesses(loaded: &LoadedDataset) -> Vec<(&Path, TestGuess)> {
             for (name, value) in row.0.iter().filter(|(_, value)| has_content(value)) {
                 let is_first_value = undecided.remove(name.as_str());
                 if is_first_value
-                    && let Some(guess) = TestGuess::new(name, value, is_joined)
+                    && let Some(guess) = TestGuess::from_pair(name, &row, loaded.info.container)
+                        .or_else(|| TestGuess::new(name, value, is_joined))
                     && !repeats_known_field(loaded, name, &known)
                 {
                     unused.push((file.path.as_path(), guess));
@@ -60,6 +63,11 @@ pub(crate) fn guesses(loaded: &LoadedDataset) -> Vec<(&Path, TestGuess)> {
         }
     }
 
+    let outputs: Vec<String> = unused
+        .iter()
+        .filter_map(|(_, guess)| guess.output.clone())
+        .collect();
+    unused.retain(|(_, guess)| !outputs.contains(&guess.field));
     unused.truncate(UnusedTests::FIELDS_MAX);
     unused
 }

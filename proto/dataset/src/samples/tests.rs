@@ -45,19 +45,26 @@ fn load(problems: &[Value]) -> LoadedDataset {
     crate::load_bytes("P", std::io::Cursor::new(lines(problems))).unwrap()
 }
 
-fn read(loaded: &LoadedDataset, text: &str, language: Option<Language>) -> Result<SampleSet, String> {
+fn read_unchecked(
+    loaded: &LoadedDataset,
+    text: &str,
+    language: Option<Language>,
+) -> Result<SampleSet, SamplesError> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, text).unwrap();
-    SampleSet::read(
-        file.path(),
-        loaded,
-        SampleOptions {
-            language,
-            ..SampleOptions::default()
-        },
-        results_as_rows,
-    )
-    .map_err(|error| error.to_string())
+    let options = SampleOptions {
+        language,
+        ..SampleOptions::default()
+    };
+    SampleSet::read(file.path(), loaded, options, results_as_rows)
+}
+
+/// Reads samples, and refuses a bad answer to any problem.
+fn read(loaded: &LoadedDataset, text: &str, language: Option<Language>) -> Result<SampleSet, String> {
+    let samples = read_unchecked(loaded, text, language).map_err(|error| error.to_string())?;
+    let problems = Vec::from_iter(&loaded.problems);
+    super::faults::check(&samples.faults, &problems).map_err(|error| error.to_string())?;
+    Ok(samples)
 }
 
 fn texts(samples: &SampleSet, loaded: &LoadedDataset) -> Vec<Vec<String>> {
@@ -578,4 +585,58 @@ fn only_an_exported_table_loses_the_apostrophe_before_a_formula() {
     let row = json!({"source_id": 1, "solution": "'@f"});
     let exported = with(&row, &json!({"run_finished": "true"}));
     assert_eq!(programs(&[apps(1)], &[row, exported]).unwrap(), [["'@f", "@f"]]);
+}
+
+#[test]
+fn bad_answer_counts_only_for_a_selected_problem() {
+    let loaded = load(&[apps(1), apps(2)]);
+    let [bad, good] = [&loaded.problems[0], &loaded.problems[1]];
+    for (fields, why) in [
+        (json!({"solution": null}), "line 2: an answer is null"),
+        (json!({"code_list": [1]}), "line 2: expected a list"),
+        (json!({}), "line 2: expected a program"),
+        (
+            json!({"solution": "", "language": "cobol"}),
+            "line 2: unknown language",
+        ),
+        (
+            json!({"solution": "", "language": "cpp"}),
+            "line 2: the program is in `cpp`",
+        ),
+        (
+            json!({"code_list": vec![""; super::SAMPLES_MAX + 1]}),
+            "has more than",
+        ),
+    ] {
+        let rows = [
+            json!({"task_id": 2, "solution": ANSWER}),
+            with(&json!({"task_id": 1}), &fields),
+            json!({"task_id": 3, "solution": null}),
+        ];
+        let samples = read_unchecked(&loaded, &lines(&rows), None).unwrap();
+
+        samples.check(&[good], false).unwrap();
+        assert!(samples.warnings()[0].ends_with("does not have: `3`"));
+        let error = samples.check(&[bad, good], true).unwrap_err().to_string();
+        assert!(error.contains(why), "{error}");
+    }
+}
+
+#[test]
+fn refusal_extracts_samples_inside_an_object() {
+    let loaded = load(&[apps(1)]);
+    let rows = json!([{"task_id": 1, "solution": ANSWER}]);
+    let by_id: Value = (0..9).map(|id| (id.to_string(), rows.clone())).collect();
+
+    for (file, filter) in [
+        (json!({"results": rows}), "'.results[]'"),
+        (json!({"model": "m", "my rows": rows}), r#"'."my rows"[]'"#),
+        (json!({"data": {"items": rows}}), "'.data.items[]'"),
+        (json!({"date": "today", "eval": by_id}), "'.eval[][]'"),
+    ] {
+        for text in [format!("{file}"), format!("{file:#}")] {
+            let hint = read_unchecked(&loaded, &text, None).unwrap_err().hint().unwrap();
+            assert!(hint.contains(&format!("`jq -c {filter} ")), "{hint}");
+        }
+    }
 }

@@ -277,3 +277,26 @@ fn results_with_tests_are_not_taken_for_a_training_set() {
         "{found}"
     );
 }
+
+#[test]
+fn directories_of_apps_lead_to_its_rows() {
+    let directory = directory(&[
+        ("test/0000/question.txt", "[Add.]"),
+        (
+            "test/0000/input_output.json",
+            r#"{"inputs": ["1"], "outputs": ["2"]}"#,
+        ),
+        ("test/0000/solutions.json", r#"["print(2)"]"#),
+    ]);
+
+    for name in ["", "test", "test/0000", "test/0000/input_output.json"] {
+        for benchmark in [None, crate::Benchmark::named("apps")] {
+            let error = load(&[directory.path().join(name)], benchmark).unwrap_err();
+            assert!(
+                error.hint().unwrap().starts_with("`--benchmark apps`"),
+                "{name}: {error}"
+            );
+        }
+    }
+    assert!(crate::refuse_problem_directories(directory.path()).is_err());
+}

@@ -3,7 +3,7 @@
 use std::fs;
 
 use roundhouse_proto::run::benchmark::TestsRemedy;
-use roundhouse_proto::{Comparator, Language};
+use roundhouse_proto::{Comparator, Language, Tier};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
@@ -275,4 +275,110 @@ fn advice_and_draft_keep_the_chosen_variant() {
         draft.protocol(Some("input-cot")),
         built_in.protocol(Some("input-cot"))
     );
+}
+
+fn statement_of(row: &Value) -> String {
+    let file = file_with(row);
+    let (_, found) = read(&file, &drafted(&file, None));
+    found.problem.statement
+}
+
+#[test]
+fn draft_joins_the_sections_of_a_statement() {
+    let tests = json!([{"input": "2\n", "output": "4\n"}]);
+    let with_objects = json!({
+        "description": "Double.", "note": "Twice two.", "input_format": "One number.", "output_format": "Its double.",
+        "interaction_format": null, "constraints": ["n > 0", "n < 9"], "examples": tests, "official_tests": tests,
+    });
+    let with_lists = json!({
+        "description": "Double.\n", "inputSpec": "One number.", "outputSpec": "Its double.", "constraints": "n > 0\nn < 9",
+        "notes": "Twice two.", "sample_inputs": ["2"], "sample_outputs": ["4"],
+    });
+    let recognised = json!({
+        "name": "a", "description": "Double.", "input_format": "One number.", "output_format": "Its double.",
+        "constraints": "n > 0\nn < 9", "note": "Twice two.", "examples": tests, "private_tests": tests,
+    });
+
+    for row in [with_objects, with_lists, recognised] {
+        assert_eq!(
+            statement_of(&row),
+            "Double.\n\nInput:\nOne number.\n\nOutput:\nIts double.\n\nConstraints:\nn > 0\nn < 9\n\n\
+             Example input:\n2\nExample output:\n4\n\nNotes:\nTwice two.\n",
+            "{row}"
+        );
+    }
+}
+
+#[test]
+fn draft_repeats_no_section_and_adds_none_to_code() {
+    let whole = json!({"task": "Read n. Double it.", "input_format": "Read n.", "input": "2", "output": "4"});
+    assert_eq!(statement_of(&whole), "Read n. Double it.");
+
+    let code = json!({"stub": "def f(n):\n", "solution": "    return n", "constraints": "n > 0", "check": "assert f(1)"});
+    assert_eq!(statement_of(&code), "def f(n):\n");
+    let draft = BenchmarkDraft::from_file(file_with(&code).path(), "rows.jsonl", None).unwrap();
+    assert!(draft.candidates[0].contains("does not get them: `constraints`"));
+}
+
+#[test]
+fn draft_takes_all_pairs_programs_and_limits() {
+    let file = file_with(&json!({
+        "task": "Double.", "sample_inputs": ["1"], "sample_outputs": ["2"], "hiddenInputs": ["2", "3"],
+        "hiddenExpectedOutputs": ["4", "6"], "input_types": ["int"], "output_types": ["int"],
+        "solution": "print(1)", "solutions": ["print(2)"], "incorrect_solutions": ["print(3)"],
+        "time_limit": "2 seconds", "memory_limit_mb": 1,
+    }));
+
+    let (loaded, found) = read(&file, &drafted(&file, None));
+
+    let problem = found.problem;
+    let tiers: Vec<Tier> = problem.tests.cases.iter().map(|case| case.tier).collect();
+    assert_eq!(tiers, [Tier::Public, Tier::Private, Tier::Private]);
+    assert_eq!(
+        (problem.solutions.len(), problem.incorrect_solutions.len()),
+        (2, 1)
+    );
+    assert_eq!(
+        (problem.time_limit_ms, problem.memory_limit_bytes),
+        (Some(2_000), Some(1 << 20))
+    );
+    assert_eq!(loaded.unused_tests, []);
+}
+
+#[test]
+fn guessed_layout_warns_of_unread_sections_and_pairs() {
+    let file = file_with(&json!({
+        "name": "a", "description": "Double.", "input_spec": "One number.", "sample_inputs": ["1"], "sample_outputs": ["2"],
+        "private_tests": [{"input": "2", "output": "4"}],
+    }));
+
+    let loaded = crate::load(&[file.path().to_owned()], None).unwrap();
+
+    assert!(loaded.doubts[0].to_string().contains("statement in `input_spec`"));
+    let unused: Vec<&str> = loaded
+        .unused_tests
+        .iter()
+        .map(|tests| tests.field.as_str())
+        .collect();
+    assert_eq!(unused, ["sample_inputs"]);
+}
+
+#[test]
+fn refusal_extracts_problems_inside_an_object() {
+    let row =
+        json!({"name": "a", "description": "Double.", "private_tests": [{"input": "2", "output": "4"}]});
+    let wrapped = json!({"version": 1, "problems": [row]});
+
+    for text in [format!("{wrapped}"), format!("{wrapped:#}")] {
+        let file = NamedTempFile::new().unwrap();
+        fs::write(&file, text).unwrap();
+
+        for benchmark in [None, Benchmark::named("code_contests")] {
+            let error = crate::load(&[file.path().to_owned()], benchmark).unwrap_err();
+            assert!(error.hint().unwrap().contains("`jq -c '.problems[]' "), "{error}");
+
+            let error = BenchmarkDraft::from_file(file.path(), "rows.jsonl", benchmark).unwrap_err();
+            assert!(error.to_string().ends_with("under the key `problems`"), "{error}");
+        }
+    }
 }
