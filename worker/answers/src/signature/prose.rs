@@ -69,9 +69,14 @@ fn provided<'u, 'l>(
         .filter(|unit| unit.name().is_some())
         .flat_map(CodeUnit::words)
         .collect();
-    // The function's default values are needed. Its parameters are what an example assigns.
+    // The function's default values are needed.
     let defaults = function.0.iter().flat_map(|line| line.masked.split('=').skip(1));
     wanted.extend(defaults.filter_map(|value| words(value).next()));
+
+    // An example assigns the function's parameters, or single letters.
+    let header = function.0.iter().find(|line| !line.masked.starts_with('@'));
+    let parameters: BTreeSet<&str> = header.iter().flat_map(|line| words(&line.masked)).collect();
+    let is_constant = |name: &&str| wanted.contains(name) || name.len() > 1 && !parameters.contains(name);
 
     let mut kept = Vec::new();
     let mut bound: BTreeSet<&str> = BUILTINS.split(", ").collect();
@@ -86,11 +91,11 @@ fn provided<'u, 'l>(
                 bound.extend(python::names_imported(&unit.0[0].masked, version));
             } else if let Some(name) = unit.name() {
                 bound.insert(name);
-            } else if let Some(name) = unit.constant(&bound)
+            } else if let Some(names) = unit.assigned_names(&bound)
                 && is_program
-                && (wanted.contains(name) || name.len() > 1 && !name.contains(char::is_lowercase))
+                && names.iter().any(is_constant)
             {
-                bound.insert(name);
+                bound.extend(names);
             } else {
                 continue;
             }
@@ -155,21 +160,29 @@ impl LogicalLine {
 
     /// Counts the signs `=` that assign, outside of brackets.
     fn assignments(&self) -> usize {
+        let assigns = |&(at, sign): &(usize, char)| {
+            sign == '='
+                && !self.masked[..at].ends_with(['=', '!', '<', '>'])
+                && !self.masked[at + 1..].starts_with(['=', '>'])
+        };
+        self.top_level_signs().filter(assigns).count()
+    }
+
+    fn top_level_commas(&self) -> usize {
+        self.top_level_signs().filter(|(_, sign)| *sign == ',').count()
+    }
+
+    /// Returns the characters outside brackets, with their offsets.
+    fn top_level_signs(&self) -> impl Iterator<Item = (usize, char)> {
         let mut depth = 0;
-        let mut count = 0;
-        for (at, sign) in self.masked.char_indices() {
+        self.masked.char_indices().filter(move |(_, sign)| {
             match sign {
                 '(' | '[' | '{' => depth += 1,
                 ')' | ']' | '}' => depth -= 1,
-                '=' if depth == 0 => {
-                    let compares = self.masked[..at].ends_with(['=', '!', '<', '>'])
-                        || self.masked[at + 1..].starts_with(['=', '>']);
-                    count += usize::from(!compares);
-                }
                 _ => {}
             }
-        }
-        count
+            depth == 0
+        })
     }
 }
 
@@ -300,18 +313,24 @@ impl<'l> CodeUnit<'l> {
         !is_deferred && !is_bound_here && self.0.iter().any(calls)
     }
 
-    /// Returns the name that the unit assigns, if its value needs only the names in `bound`.
-    fn constant(&self, bound: &BTreeSet<&str>) -> Option<&'l str> {
+    /// Returns the names that the unit assigns, if its value needs only the names in `bound`.
+    fn assigned_names(&self, bound: &BTreeSet<&str>) -> Option<Vec<&'l str>> {
         let [line] = self.0 else { return None };
         let (target, value) = line.masked.split_once('=')?;
-        let name = target.split(':').next()?.trim_end();
+        let names: Vec<&str> = target.split(':').next()?.split(',').map(str::trim).collect();
 
         let has_value = value.ends_with(|last| is_word(last) || "\")]}".contains(last));
         let has_known_names = python::names_used(value)
             .iter()
             .all(|name| bound.contains(name.as_str()));
-        let is_constant = is_name(name) && !is_listed(BUILTINS, name) && line.assignments() == 1;
-        (is_constant && has_value && has_known_names && has_valid_numbers(value)).then_some(name)
+        let are_variables = names
+            .iter()
+            .all(|name| is_name(name) && !is_listed(BUILTINS, name));
+        // Unpacking another number of values would end every program.
+        let has_all_values = names.len() == 1 || line.top_level_commas() == 2 * (names.len() - 1);
+        let is_valid = are_variables && has_all_values && line.assignments() == 1;
+
+        (is_valid && has_value && has_known_names && has_valid_numbers(value)).then_some(names)
     }
 }
 

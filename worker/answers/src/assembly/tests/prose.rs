@@ -31,6 +31,7 @@ fn prose_around_a_signature_is_left_out() {
         "\"Double it, he said\n",
         "Input\n3\nOutput\nyes\n",
         "For example:\nn = 5\nmax = 7\nAB = 5cm\nCD = n + 1\nEF = 1, GH = 2\n",
+        "For example:\nlow, high = 5\nfirst, second = 1, 2, 3\nx, y = 1, 2\n",
         "assert twice(2) == 4\n",
         "Think of the\nclass of even numbers:\nimport java.util.Scanner;\n",
         "@everyone has a number\n",
@@ -64,6 +65,18 @@ fn imports_and_helpers_between_prose_still_join() {
         assembled(&statement, BODY),
         format!("{imports}{helper}{FUNCTION}")
     );
+}
+
+#[test]
+fn variables_before_the_signature_still_join() {
+    let variables = "mod = 10**9 + 7\ndx, dy = [0, 1], [1, 0]\n";
+    let function = "def total(nums):\n    return sum(nums) % mod\n";
+    let statement = format!("Add them up.\nnums = [1, 2]\n{variables}def total(nums):\n");
+    let task: TaskType = TaskType::function("total");
+
+    let assembled = CodeAssembler::new(RULES, &task, &statement).assemble(function);
+
+    assert_eq!(assembled.program, format!("{variables}{function}"));
 }
 
 #[test]
