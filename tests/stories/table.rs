@@ -3,6 +3,7 @@
 use std::thread;
 
 use roundhouse_tests::host::has_sandbox;
+use roundhouse_tests::sweep::sample_or_whole;
 
 use super::command::Experiment;
 use super::story::Detour::{self, EditedMethod, FewerProblems, MoreProblems, MoreSamples};
@@ -100,8 +101,14 @@ fn play_all(experiment: Experiment, stops: &[Stop]) {
     }
 
     let mut failed = Vec::new();
-    for &(stop, detour, ways_back) in TABLE.iter().filter(|(stop, ..)| stops.contains(stop)) {
-        for &way_back in ways_back {
+    for (row, &(stop, detour, ways_back)) in TABLE.iter().enumerate() {
+        for (column, &way_back) in ways_back.iter().enumerate() {
+            // The sample has each story once. Plain experiments and comparisons take turns, like the squares of a chessboard.
+            let is_sampled = ((row + column) % 2 == 0) == matches!(experiment, Experiment::Plain);
+            if !stops.contains(&stop) || !sample_or_whole(is_sampled, true) {
+                continue;
+            }
+
             let story = Story {
                 experiment,
                 stop,

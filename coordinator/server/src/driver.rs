@@ -420,7 +420,7 @@ impl CoreDriver {
 
         let releases = driver.releases(startup_effects.commands);
         let is_up = driver.submit(startup_effects.writes, releases).await;
-        debug_assert!(is_up, "a new committer takes a batch");
+        assert!(is_up, "a new committer takes a batch");
         (driver, channels.events)
     }
 

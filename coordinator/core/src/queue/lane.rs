@@ -51,7 +51,7 @@ impl QueueLane {
     }
 
     pub(super) fn insert(&mut self, job: &JobId) {
-        debug_assert_eq!(job.run, self.template.run, "a lane has the jobs of one run");
+        assert_eq!(job.run, self.template.run, "a lane has the jobs of one run");
         self.jobs.insert(CompactJobId::new(job));
     }
 
