@@ -182,6 +182,11 @@ pub enum RunPurpose {
 }
 
 impl FleetRequest {
+    /// Whether its runs take samples from those of the same name, and replace them under `--new`.
+    pub fn is_named(&self) -> bool {
+        self.is_experiment || !self.subdirectory.is_empty()
+    }
+
     /// Whether any of its runs is compared with plain sampling.
     pub fn is_comparison(&self) -> bool {
         self.runs.iter().any(|run| run.baseline.is_some())

@@ -45,8 +45,8 @@ pub struct SubmitArgs {
     pub wait: bool,
     /// Start a new run even if an identical one was already submitted
     ///
-    /// In an experiment, the new runs replace the earlier ones, which keep their files. To continue the new runs, repeat
-    /// the command without this flag. The baseline of `--against-sampling` is not drawn again.
+    /// In an experiment, or with `--name`, the new runs replace the earlier ones, which keep their files. To continue the
+    /// new runs, repeat the command without this flag. The baseline of `--against-sampling` is not drawn again.
     #[arg(long, help_heading = "Submission")]
     pub new: bool,
     /// Show what would be reused, and estimate calls, tokens, time and cost, without submitting anything

@@ -93,6 +93,25 @@ fn new_measures_an_unseen_edit_and_keeps_the_baseline() {
 }
 
 #[test]
+fn repeated_command_finds_the_renewed_run_of_its_name() {
+    let fleet = lab_with_experiment();
+    let submit = |flags: &str| {
+        let command =
+            format!("submit --name n --model a --problems sums.jsonl --method direct --json {flags}");
+        data(&fleet, "anna", command.trim())["run"].clone()
+    };
+
+    let first = submit("");
+    let second = submit("--new");
+    assert_ne!(second, first);
+    assert_eq!(submit(""), second);
+
+    let third = submit("--new");
+    assert!(third != first && third != second);
+    assert_eq!(submit(""), third);
+}
+
+#[test]
 #[ignore = "slow tier"]
 fn new_cancels_only_the_open_runs_of_its_owner() {
     let fleet = lab_with_experiment();

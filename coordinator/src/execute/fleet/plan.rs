@@ -99,7 +99,7 @@ impl<'a> RunPreparer<'a> {
         request: &'a FleetRequest,
         cache: &'a ProblemCache,
     ) -> anyhow::Result<Self> {
-        let mut planner = if request.reuse == Reuse::Nothing && !request.is_experiment {
+        let mut planner = if request.reuse == Reuse::Nothing && !request.is_named() {
             FleetPlanner::for_separate_runs()
         } else {
             FleetPlanner::new(&request.subdirectory, Vec::new())
@@ -110,9 +110,9 @@ impl<'a> RunPreparer<'a> {
             request.is_comparison() || matches!(request.output, FleetOutput::Follow | FleetOutput::Estimate);
         if request.is_experiment {
             history = ExperimentHistory::read(client, &request.subdirectory).await?;
-            planner.continue_experiment(history.superseded.clone(), request.reuse);
         }
-        if request.is_experiment || !request.subdirectory.is_empty() {
+        if request.is_named() {
+            planner.continue_experiment(history.superseded.clone(), request.reuse);
             planner.combine_samples();
         }
 

@@ -61,7 +61,7 @@ pub(crate) async fn follow(
     let command = |name: &str| client.command(&format!("{name} {id}"));
     let again = match request.reuse {
         Reuse::StoredRuns => "; to follow it again, repeat the same `coordinator submit … --wait`",
-        Reuse::Nothing if request.is_experiment => "; to follow it again, repeat the command without `--new`",
+        Reuse::Nothing if request.is_named() => "; to follow it again, repeat the command without `--new`",
         Reuse::Nothing => "",
     };
     notice!("run {id} continues in the background");
