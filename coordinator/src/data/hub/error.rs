@@ -159,16 +159,9 @@ impl DownloadError {
             }
             Self::Status {
                 target,
-                is_of_hub: false,
+                status,
+                is_of_hub,
                 ..
-            }
-            | Self::Short { target, .. }
-                if target.is_redirected() =>
-            {
-                allow_host
-            }
-            Self::Status {
-                status, is_of_hub, ..
             } => match *status {
                 StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if *is_of_hub => {
                     "check the name of the repository; a private or gated one needs a token with read access in `HF_TOKEN`"
@@ -177,7 +170,7 @@ impl DownloadError {
                     "the host that stores the file refused it; check that your proxy or firewall allows that host, or name a \
                      local copy with `--problems PATH`"
                 }
-                StatusCode::NOT_FOUND => check_address,
+                StatusCode::NOT_FOUND if !target.is_redirected() => check_address,
                 _ => repeat,
             },
             Self::Unusable { .. } => check_address,

@@ -76,7 +76,7 @@ fn variables_before_the_signature_still_join() {
 
     let assembled = CodeAssembler::new(RULES, &task, &statement).assemble(function);
 
-    assert_eq!(assembled.program, format!("{variables}{function}"));
+    assert_eq!(assembled.program, format!("{variables}\n\n{function}"));
 }
 
 #[test]
