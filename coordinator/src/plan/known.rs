@@ -134,6 +134,8 @@ pub struct WantedRun {
     pub server: String,
     /// Whether the command may have this run more than once.
     pub may_repeat: bool,
+    /// Whether the command compares this run with plain sampling.
+    pub has_baseline: bool,
     /// Whether its answers cost money.
     pub is_paid: bool,
     /// Whether `--new` asks for new answers.
@@ -311,6 +313,7 @@ impl WantedRun {
             run: KnownRun::new("", spec),
             server: String::new(),
             may_repeat: true,
+            has_baseline: false,
             is_renewed: false,
             has_new_weights: false,
             is_paid: spec.model_at != ModelAt::Offline,

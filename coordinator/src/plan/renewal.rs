@@ -75,7 +75,7 @@ impl Planner {
 
         // A method that only samples differs from its baseline in nothing but the number of samples.
         let is_baseline = |run: &KnownRun| {
-            wanted.may_repeat
+            wanted.has_baseline
                 && run.is_plain_sampling
                 && run.samples_per_problem > wanted.run.samples_per_problem
         };

@@ -106,9 +106,11 @@ fn repeated_command_finds_the_renewed_run_of_its_name() {
     assert_ne!(second, first);
     assert_eq!(submit(""), second);
 
-    let third = submit("--new");
+    let larger = submit("--samples 2 --temperature 0.5");
+    let third = submit("--new --temperature 0.5");
     assert!(third != first && third != second);
-    assert_eq!(submit(""), third);
+    assert_eq!(submit("--temperature 0.5"), third);
+    assert_ne!(submit("--samples 2 --temperature 0.5"), larger);
 }
 
 #[test]

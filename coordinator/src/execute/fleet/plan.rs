@@ -181,6 +181,7 @@ impl<'a> RunPreparer<'a> {
             "add `--new`"
         };
         let mut wanted = self.planner.describe(&mut built, purpose, again, messages);
+        wanted.has_baseline = run.baseline.is_some();
         announcement::announce(&built.spec.data_set, messages);
 
         let version = wait_for(self.find_version(&mut wanted, &run.options.method))?;

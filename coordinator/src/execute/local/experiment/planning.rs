@@ -169,7 +169,8 @@ impl<'a> DirectoryPlanner<'a> {
         spec.observed = observed::current(run, request.stages, &spec, &servers, &mut self.libraries)?;
 
         let mut wanted = WantedRun::new(&spec, earlier.as_ref(), purpose);
-        wanted.may_repeat = request.baseline.is_some();
+        wanted.has_baseline = request.baseline.is_some();
+        wanted.may_repeat = wanted.has_baseline;
         wanted.is_renewed = self.reuse == Reuse::Nothing;
         wanted.server = match &request.place.serve {
             Some(serve) => serve.identity(),
