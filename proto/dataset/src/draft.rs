@@ -16,9 +16,9 @@ use crate::benchmark::template::Template;
 use crate::container::{CellKind, DataFile, SheetColumns, folded};
 use crate::rows::{is_name, texts_of};
 use crate::statement_fields::{
-    STATEMENTS, StatementGuess, StatementSection, missing_sections, section_names,
+    STATEMENTS, StatementGuess, StatementSection, describes_formats, missing_sections, section_names,
 };
-use crate::test_fields::{TESTS, TestGuess, has_content, is_copy};
+use crate::test_fields::{TESTS, TestGuess, has_content, has_hidden_test, is_copy};
 use crate::value::{FieldProjection, JsonObject, RowValue};
 use crate::{Benchmark, BenchmarkError, ContainerFormat, DataSetLimits, DatasetError, wrapped_rows};
 
@@ -45,7 +45,7 @@ const NUMERIC_LIMITS: [(&str, &str); 3] = [
 ];
 const WORDED_LIMITS: [(&str, &str); 2] = [
     ("time_limit_words", "time_limit"),
-    ("memory_limit_words", "memory_limit"),
+    ("memory_limit_words", "memory_limit space_limit"),
 ];
 /// Texts that only programs in one language have, in the order in which they decide. `None` is Python.
 const LANGUAGE_MARKS: [(&str, Option<&str>); 15] = [
@@ -198,7 +198,7 @@ impl<'r> FieldGuesses<'r> {
             .collect();
 
         let is_example_pair = |test: &TestGuess| test.is_public && test.output.is_some();
-        let pair = if tests.iter().all(is_example_pair) {
+        let pair = if tests.iter().all(is_example_pair) && !describes_formats(&rows.rows) {
             let input = rows.named("inputs input").next();
             let output = rows.named("outputs output expected_output expected").next();
             input.zip(output)
@@ -232,7 +232,7 @@ impl<'r> FieldGuesses<'r> {
         let examples = self
             .tests
             .iter()
-            .find_map(|test| test.examples_template(&self.rows.rows));
+            .find_map(|test| test.examples_template(&self.rows.rows, main));
         StatementGuess::joining(main, &self.rows.sections_beside(main), examples.as_deref())
     }
 
@@ -558,12 +558,13 @@ impl FirstRows {
             .collect();
         let example = values.iter().find(|value| has_content(value))?;
 
-        Some(TestGuess {
-            is_optional: values.len() < self.rows.len(),
-            ..self
-                .pair_in(name)
-                .or_else(|| TestGuess::new(name, example, is_joined))?
-        })
+        let mut guess = self
+            .pair_in(name)
+            .or_else(|| TestGuess::new(name, example, is_joined))?;
+        guess.is_optional = values.len() < self.rows.len();
+        // A field has one tier, so a single hidden test makes all of its tests private.
+        guess.is_public = guess.is_public && !values.iter().any(|value| has_hidden_test(name, value));
+        Some(guess)
     }
 
     /// Guesses that a field has the inputs of a pair of fields, from the first row in which it is not empty.

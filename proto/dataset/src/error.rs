@@ -7,6 +7,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use roundhouse_proto::amounts::plural;
 use roundhouse_proto::shell::shell_word;
 use roundhouse_text::line::{MESSAGE_CHARS_MAX, one_line};
 use roundhouse_text::quote::{plain, quoted};
@@ -118,13 +119,15 @@ pub enum DatasetError {
     Foreign { path: PathBuf, found: String },
     /// The file is one JSON object, and its rows are in a list inside it.
     #[error(
-        "`{}` is one JSON object, and its rows are inside it, under the key {}",
+        "`{}` is one JSON object, and its rows are inside it, under the key{} {}",
         display_path(path),
-        quoted(key)
+        plural(keys.len(), "", "s"),
+        listed(keys)
     )]
     WrappedRows {
         path: PathBuf,
-        key: String,
+        keys: Vec<String>,
+        has_several_lists: bool,
         /// The shell command that writes the rows to a file of their own.
         command: String,
     },
@@ -267,9 +270,18 @@ impl DatasetError {
                  training; for problems of your own, write a JSON Lines file with `problem_id`, `question`, \
                  `input_output` and `solutions` in each row"
             }
-            Self::WrappedRows { command, .. } => {
+            Self::WrappedRows {
+                command,
+                has_several_lists,
+                ..
+            } => {
+                let choice = if *has_several_lists {
+                    "; that joins all the lists, so keep only one if they belong to different models or splits"
+                } else {
+                    ""
+                };
                 return Some(format!(
-                    "extract them with `{command}`, and name the new file instead"
+                    "extract them with `{command}`, and name the new file instead{choice}"
                 ));
             }
             Self::Foreign { found, .. } if found.contains("git-lfs") => {

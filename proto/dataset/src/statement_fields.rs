@@ -9,6 +9,7 @@ pub(crate) const STATEMENTS: &str = "prompt statement question problem descripti
     question_content problem_statement problem_description skeleton stub prefix intent";
 
 const INPUT: &str = "Input";
+const OUTPUT: &str = "Output";
 const NOTES: &str = "Notes";
 /// The heading of each section, with the usual names of its fields, in the order of a statement. Fields of hints and
 /// editorials are missing on purpose, since they may give the solution away.
@@ -19,7 +20,7 @@ const SECTIONS: [(&str, &str); 7] = [
         "input_format input_spec input_specification input_description input_section",
     ),
     (
-        "Output",
+        OUTPUT,
         "output_format output_spec output_specification output_description output_section",
     ),
     (
@@ -59,14 +60,30 @@ pub(crate) fn has_statement(row: &JsonObject) -> bool {
         .any(|(name, value)| value.as_text().is_some() && is_usual(name))
 }
 
+/// Whether the fields `input` and `output` describe the formats, as on contest sites, instead of being a test. They then have
+/// sentences in most rows.
+pub(crate) fn describes_formats(rows: &[JsonObject]) -> bool {
+    let has_sentence = |row: &JsonObject, heading: &str| {
+        let field = row.0.iter().find(|(field, _)| folded(field) == folded(heading));
+        let text = field.and_then(|(_, value)| value.as_text()).unwrap_or_default();
+        text.ends_with('。') || text.trim_end().ends_with('.') && text.contains(char::is_alphabetic)
+    };
+    let described = rows
+        .iter()
+        .filter(|row| has_sentence(row, INPUT) && has_sentence(row, OUTPUT));
+    2 * described.count() > rows.len()
+}
+
 /// Returns the sections that one of the `rows` has, and that the text which `statement` gives for that row lacks.
 pub(crate) fn missing_sections(
     rows: &[JsonObject],
     statement: impl Fn(&JsonObject) -> String,
 ) -> Vec<StatementSection<'_>> {
     let mut sections: Vec<StatementSection<'_>> = Vec::new();
+    let describes_formats = describes_formats(rows);
     for (heading, names) in SECTIONS {
-        for name in names.split(' ').map(folded) {
+        let bare_name = (describes_formats && [INPUT, OUTPUT].contains(&heading)).then_some(heading);
+        for name in names.split(' ').chain(bare_name).map(folded) {
             let found = rows.iter().find_map(|row| {
                 let (field, value) = row.0.iter().find(|(field, _)| folded(field) == name)?;
                 let lines = value
@@ -101,14 +118,16 @@ pub(crate) struct StatementGuess {
 }
 
 impl StatementGuess {
-    /// Joins the field `main` and the `sections`. `examples` is the part of a template that shows the public tests.
+    /// Joins the field `main` and the `sections`. `examples` is the part of a template that shows the public tests, if
+    /// the main field lacks them.
     pub(crate) fn joining(main: &str, sections: &[StatementSection<'_>], examples: Option<&str>) -> Self {
         // A template can only read a field whose name is an identifier.
         let (readable, unreadable): (Vec<_>, Vec<_>) = sections
             .iter()
             .copied()
             .partition(|section| is_name(main) && is_name(section.field));
-        if readable.is_empty() {
+        let examples = examples.filter(|_| is_name(main));
+        if readable.is_empty() && examples.is_none() {
             return Self::without(sections);
         }
 
@@ -116,10 +135,8 @@ impl StatementGuess {
             readable.into_iter().partition(|section| section.heading == NOTES);
         let mut template = format!("{{{{ {main} | trim_end }}}}\n");
         template.extend(others.iter().map(StatementSection::template));
-        // A statement whose input format is in another field has its examples elsewhere too. Notes explain them.
-        if others.iter().any(|section| section.heading == INPUT) {
-            template.extend(examples);
-        }
+        // Notes explain the examples.
+        template.extend(examples);
         template.extend(notes.iter().map(StatementSection::template));
 
         Self {

@@ -17,6 +17,8 @@ const PUBLIC: &str = "public example sample visible given";
 const EXAMPLES: &str = "example sample given";
 /// Parts that override those of [`PUBLIC`].
 const HIDDEN: &str = "hidden private invisible";
+/// The keys that tests use for their expected output, besides those that a benchmark reads by default.
+const OUTPUT_KEYS: &str = "expectedoutput expected";
 /// The words for an input, each with a word for its output.
 const PAIR_WORDS: [(&str, &str); 3] = [
     ("input", "output"),
@@ -25,6 +27,9 @@ const PAIR_WORDS: [(&str, &str); 3] = [
 ];
 /// Parts of the names of fields that only describe inputs and outputs.
 const NO_PAIRS: &str = "format spec desc section constraint type name file";
+/// The part of a statement's template that explains one example.
+const EXPLANATION: &str =
+    "{% if example.explanation %}\nExplanation:\n{{ example.explanation | trim }}\n{% endif %}\n";
 
 /// A guess at one entry of `tests`.
 #[derive(Clone)]
@@ -34,6 +39,8 @@ pub(crate) struct TestGuess {
     pub(crate) value: String,
     /// The field with the expected outputs, if `field` has only the inputs.
     pub(crate) output: Option<String>,
+    /// The key of the expected output in each test of `field`, if it is an unusual one.
+    pub(crate) output_key: Option<String>,
     pub(crate) is_public: bool,
     /// Whether the tests can run as plain scripts, as those that do not count must.
     pub(crate) is_script: bool,
@@ -59,6 +66,7 @@ impl TestGuess {
             key,
             value,
             output: None,
+            output_key: output_key(name, example),
             is_public,
             is_script,
             is_unscored: is_public && is_script && has_part(name, EXAMPLES),
@@ -90,6 +98,7 @@ impl TestGuess {
             key: "input",
             value: name.to_owned(),
             output: Some(output.to_owned()),
+            output_key: None,
             is_public: is_public(name),
             is_script: false,
             is_unscored: false,
@@ -102,17 +111,18 @@ impl TestGuess {
         self.key != "field" && self.output.is_none()
     }
 
-    /// Returns the part of a statement's template that shows these tests, if they are examples and `rows` have them as
-    /// texts.
-    pub(crate) fn examples_template(&self, rows: &[JsonObject]) -> Option<String> {
+    /// Returns the part of a statement's template that shows these tests, if they are public, `rows` have them as texts,
+    /// and the field `main` does not show them already.
+    pub(crate) fn examples_template(&self, rows: &[JsonObject], main: &str) -> Option<String> {
         let field = &self.field;
-        let is_readable = is_name(field) && self.output.as_deref().is_none_or(is_name);
-        if !self.is_public || !has_part(field, EXAMPLES) || self.is_code() || !is_readable {
+        let output_key = self.output_key.as_deref().unwrap_or("output");
+        let is_readable = is_name(field) && is_name(output_key) && self.output.as_deref().is_none_or(is_name);
+        if !self.is_public || self.is_code() || !is_readable || self.is_shown_in(rows, main) {
             return None;
         }
 
         let fields = || [field].into_iter().chain(&self.output);
-        let all_values = |fits: fn(&RowValue) -> bool| {
+        let all_values = |fits: &dyn Fn(&RowValue) -> bool| {
             let values = rows
                 .iter()
                 .flat_map(|row| fields().filter_map(|name| row.get(name)));
@@ -125,18 +135,36 @@ impl TestGuess {
         };
 
         let body = match &self.output {
-            Some(output) if all_values(|value| texts_of(value).is_some()) => {
+            Some(output) if all_values(&|value| texts_of(value).is_some()) => {
                 let example = example("example", &format!("({output} | texts)[loop.index0]"));
                 format!("{{% for example in {field} | texts %}}\n{example}{{% endfor %}}\n")
             }
-            Some(output) if all_values(|value| value.as_text().is_some()) => example(field, output),
-            None if all_values(has_text_pairs) => {
-                let example = example("example.input", "example.output");
-                format!("{{% for example in {field} %}}\n{example}{{% endfor %}}\n")
+            Some(output) if all_values(&|value| value.as_text().is_some()) => example(field, output),
+            None if all_values(&|value| has_text_pairs(value, output_key)) => {
+                let example = example("example.input", &format!("example.{output_key}"));
+                format!("{{% for example in {field} %}}\n{example}{EXPLANATION}{{% endfor %}}\n")
             }
             Some(_) | None => return None,
         };
         Some(format!("{{% if {field} %}}\n{body}{{% endif %}}\n"))
+    }
+
+    /// Whether the field `main` of most rows has the input of their first test, apart from white space.
+    fn is_shown_in(&self, rows: &[JsonObject], main: &str) -> bool {
+        let squeezed = |text: &str| text.split_whitespace().collect::<String>();
+        let shows = |row: &JsonObject| {
+            let input = match row.get(&self.field)? {
+                RowValue::List(tests) => match tests.first()? {
+                    RowValue::Object(test) => test.text("input")?,
+                    input => input.as_text()?,
+                },
+                input => input.as_text()?,
+            };
+            Some(squeezed(row.text(main)?).contains(&squeezed(input)))
+        };
+
+        let shown: Vec<bool> = rows.iter().filter_map(shows).collect();
+        2 * shown.iter().filter(|is_shown| **is_shown).count() > shown.len()
     }
 
     /// Returns the guess as a variable of `draft.j2`.
@@ -145,7 +173,7 @@ impl TestGuess {
             field => self.field.as_str(),
             key => self.key,
             value => self.value.as_str(),
-            output => self.output.as_deref(),
+            output => self.output.as_deref().or(self.output_key.as_deref()),
             is_public => self.is_public,
             is_optional => self.is_optional,
         }
@@ -154,7 +182,7 @@ impl TestGuess {
     /// Writes the entry as an inline table of TOML.
     pub(crate) fn to_toml(&self) -> String {
         let value = serde_json::Value::from(self.value.as_str());
-        let output = match self.output.as_deref() {
+        let output = match self.output.as_deref().or(self.output_key.as_deref()) {
             Some(field) => format!(", output = {}", serde_json::Value::from(field)),
             None => String::new(),
         };
@@ -221,10 +249,46 @@ fn is_public(name: &str) -> bool {
     has_part(name, PUBLIC) && !has_part(name, HIDDEN)
 }
 
-/// Whether a value is a list of objects, each with a text in `input` and in `output`.
-fn has_text_pairs(value: &RowValue) -> bool {
-    let is_pair = |test: &RowValue| matches!(test, RowValue::Object(test) if test.text("input").and(test.text("output")).is_some());
+/// Whether a value is a list of objects, each with a text in `input` and in `output_key`.
+fn has_text_pairs(value: &RowValue, output_key: &str) -> bool {
+    let is_pair = |test: &RowValue| match test {
+        RowValue::Object(test) => test.text("input").is_some() && test.text(output_key).is_some(),
+        _ => false,
+    };
     matches!(value, RowValue::List(tests) if tests.iter().all(is_pair))
+}
+
+/// Returns the tests in `value`, a value of the field `name`, if they are a list of objects.
+fn listed_tests(name: &str, value: &RowValue) -> Vec<JsonObject> {
+    let Ok(RowValue::List(tests)) = nested::decoded(value.clone(), name) else {
+        return Vec::new();
+    };
+    let objects = tests.into_iter().filter_map(|test| match test {
+        RowValue::Object(test) => Some(test),
+        _ => None,
+    });
+    objects.collect()
+}
+
+/// Returns the one of [`OUTPUT_KEYS`] that the first test in `value` has instead of `output`.
+fn output_key(name: &str, value: &RowValue) -> Option<String> {
+    let test = listed_tests(name, value).into_iter().next()?;
+    if test.has("output") || test.has("outputs") {
+        return None;
+    }
+
+    let key = test
+        .names()
+        .find(|key| OUTPUT_KEYS.split(' ').any(|usual| usual == folded(key)));
+    key.map(str::to_owned)
+}
+
+/// Whether one of the tests in `value` is marked as hidden, as by `"isHidden": true`.
+pub(crate) fn has_hidden_test(name: &str, value: &RowValue) -> bool {
+    let marks = |(key, mark): &(String, RowValue)| has_part(key, HIDDEN) && *mark == RowValue::Bool(true);
+    listed_tests(name, value)
+        .iter()
+        .any(|test| test.0.iter().any(marks))
 }
 
 fn has_part(name: &str, parts: &str) -> bool {

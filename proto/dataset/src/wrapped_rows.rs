@@ -23,7 +23,6 @@ struct InnerRows<'d> {
     key: &'d str,
     /// The filter for `jq` that yields the rows.
     filter: String,
-    count: usize,
 }
 
 /// Returns the refusal of a file whose problems are inside an object. `None` for any other file.
@@ -39,7 +38,7 @@ pub(crate) fn for_problems(file: &DataFile) -> Option<DatasetError> {
 /// Returns the refusal of a file whose samples are inside an object, unless that object `is_sample` itself.
 pub(crate) fn for_samples(file: &DataFile, is_sample: impl Fn(&JsonObject) -> bool) -> Option<DatasetError> {
     let document = file.document().ok().filter(|document| !is_sample(document))?;
-    refusal(file, &document, |_, _| true)
+    refusal(file, &document, |_, row| is_sample(row)).or_else(|| refusal(file, &document, |_, _| true))
 }
 
 /// Returns the shell command that writes the rows that `filter` yields to a new file in the working directory.
@@ -56,7 +55,8 @@ pub(crate) fn command(path: &Path, compression: Compression, filter: &str) -> St
     }
 }
 
-/// Chooses the longest list, at most two keys deep, whose key and first item satisfy `is_row`.
+/// Names every list, at most two keys deep, whose key and first item satisfy `is_row`. Choosing one of them could drop the
+/// failed samples, which some tools list apart.
 fn refusal(
     file: &DataFile,
     document: &JsonObject,
@@ -77,22 +77,27 @@ fn refusal(
             found.push(InnerRows {
                 key,
                 filter: format!("{}[][]", step(key)),
-                count: lists.iter().map(|list| list.count).sum(),
             });
         } else {
             found.extend(lists.into_iter().map(|list| InnerRows {
                 key,
                 filter: format!("{}{}", step(key), list.filter),
-                count: list.count,
             }));
         }
     }
 
-    let longest = found.into_iter().max_by_key(|list| list.count)?;
+    if found.is_empty() {
+        return None;
+    }
+
+    let mut keys: Vec<String> = found.iter().map(|list| list.key.to_owned()).collect();
+    keys.dedup();
+    let filters: Vec<&str> = found.iter().map(|list| list.filter.as_str()).collect();
     Some(DatasetError::WrappedRows {
         path: file.path.clone(),
-        key: longest.key.to_owned(),
-        command: command(&file.path, file.compression, &longest.filter),
+        keys,
+        command: command(&file.path, file.compression, &filters.join(", ")),
+        has_several_lists: found.len() > 1,
     })
 }
 
@@ -106,7 +111,6 @@ fn lists_in<'d>(object: &'d JsonObject, is_row: &impl Fn(&str, &JsonObject) -> b
             lists.push(InnerRows {
                 key,
                 filter: format!("{}[]", step(key)),
-                count: items.len(),
             });
         }
     }

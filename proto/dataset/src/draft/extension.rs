@@ -107,12 +107,13 @@ fn whole_statement(layout: &RowLayout, guesses: &FieldGuesses<'_>) -> StatementG
         .into_iter()
         .find(|name| rows.first().text(name).is_some());
 
+    // Without such sections, the prompt stays that of the benchmark.
+    let sections = missing_sections(&rows.rows, |row| statement.text(row).unwrap_or_default());
     match main {
-        Some(main) if layout.mapping.has_only_pairs() => guesses.joined_statement(main),
-        Some(_) | None => {
-            let sections = missing_sections(&rows.rows, |row| statement.text(row).unwrap_or_default());
-            StatementGuess::without(&sections)
+        Some(main) if layout.mapping.has_only_pairs() && !sections.is_empty() => {
+            guesses.joined_statement(main)
         }
+        Some(_) | None => StatementGuess::without(&sections),
     }
 }
 

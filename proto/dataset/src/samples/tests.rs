@@ -632,6 +632,8 @@ fn refusal_extracts_samples_inside_an_object() {
         (json!({"results": rows}), "'.results[]'"),
         (json!({"model": "m", "my rows": rows}), r#"'."my rows"[]'"#),
         (json!({"data": {"items": rows}}), "'.data.items[]'"),
+        (json!({"failed": rows, "passed": rows}), "'.failed[], .passed[]'"),
+        (json!({"hosts": [{"cores": 2}], "results": rows}), "'.results[]'"),
         (json!({"date": "today", "eval": by_id}), "'.eval[][]'"),
     ] {
         for text in [format!("{file}"), format!("{file:#}")] {

@@ -321,6 +321,53 @@ fn draft_repeats_no_section_and_adds_none_to_code() {
 }
 
 #[test]
+fn draft_shows_the_examples_that_the_statement_lacks() {
+    let shown = json!([{"input": "12 18", "expected_output": "GCD=6", "explanation": "6 divides both."}]);
+    let hidden = json!([{"input": "4 6", "expected_output": "GCD=2"}]);
+    let row = |task: &str| json!({"task": task, "visibleTestcases": shown, "hiddenTestcases": hidden});
+
+    assert_eq!(
+        statement_of(&row("Find the GCD.")),
+        "Find the GCD.\n\nExample input:\n12 18\nExample output:\nGCD=6\nExplanation:\n6 divides both.\n"
+    );
+    assert_eq!(
+        statement_of(&row("For 12  18, print GCD=6.")),
+        "For 12  18, print GCD=6."
+    );
+}
+
+#[test]
+fn draft_shows_no_test_that_is_marked_as_hidden() {
+    let examples = json!([{"input": "1", "output": "2"}, {"input": "5", "output": "10", "isHidden": true}]);
+    let file = file_with(&json!({"task": "Double.", "examples": examples}));
+
+    let (_, found) = read(&file, &drafted(&file, None));
+
+    assert_eq!(found.problem.statement, "Double.");
+    assert!(
+        found
+            .problem
+            .tests
+            .cases
+            .iter()
+            .all(|case| case.tier == Tier::Private)
+    );
+}
+
+#[test]
+fn sentences_in_input_and_output_are_formats() {
+    let mut row = json!({"task": "Double.", "input": "A number n.", "output": "Print 2n."});
+    let draft = BenchmarkDraft::from_file(file_with(&row).path(), "rows.jsonl", None).unwrap();
+    assert_eq!(draft.missing, ["the tests"]);
+
+    row["tests"] = json!([{"input": "1", "output": "2"}]);
+    assert_eq!(
+        statement_of(&row),
+        "Double.\n\nInput:\nA number n.\n\nOutput:\nPrint 2n.\n"
+    );
+}
+
+#[test]
 fn draft_takes_all_pairs_programs_and_limits() {
     let file = file_with(&json!({
         "task": "Double.", "sample_inputs": ["1"], "sample_outputs": ["2"], "hiddenInputs": ["2", "3"],
