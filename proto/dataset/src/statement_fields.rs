@@ -125,9 +125,9 @@ impl StatementGuess {
         let (readable, unreadable): (Vec<_>, Vec<_>) = sections
             .iter()
             .copied()
-            .partition(|section| is_name(main) && is_name(section.field));
-        let examples = examples.filter(|_| is_name(main));
-        if readable.is_empty() && examples.is_none() {
+            .partition(|section| is_name(section.field));
+        let has_additions = !readable.is_empty() || examples.is_some();
+        if !is_name(main) || !has_additions {
             return Self::without(sections);
         }
 

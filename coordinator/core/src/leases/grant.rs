@@ -370,12 +370,15 @@ impl Coordinator {
             is_named,
         });
 
-        let leased_checkpoint = run.leased_checkpoint.filter(|_| self.holds_session(run.spec.run));
+        let checkpoint = match run.checkpoint {
+            None if self.holds_session(run.spec.run) => run.leased_checkpoint,
+            answered => answered,
+        };
         let needs = |endpoint| match (language, endpoint, method) {
             (Language::Python3, None, None) => JobRequirements::Nothing,
             (language, endpoint, method) => JobRequirements::Session {
                 endpoint,
-                checkpoint: run.checkpoint.or(leased_checkpoint),
+                checkpoint,
                 language,
                 method,
                 has_arguments: external.is_some_and(|method| !method.arguments.is_empty()),

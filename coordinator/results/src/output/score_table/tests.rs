@@ -273,6 +273,26 @@ fn repeated_runs_get_numbered_rows() {
 }
 
 #[test]
+fn copies_of_a_run_count_once() {
+    let same_id = |time: &str| [("run_id", json!("id")), ("started", json!(time))];
+    let runs = [
+        run_in("outdated", "a", "1 E", &same_id("1")),
+        run_in("current", "a", "1 1", &same_id("1")),
+        run_in("repeated", "a", "0 0", &same_id("2")),
+    ];
+
+    let table = ScoreTable::from_runs(&runs);
+
+    let directories: Vec<&str> = table.cells.iter().map(|cell| cell.run.as_str()).collect();
+    assert_eq!(directories, ["current/11", "repeated/00"]);
+    assert!(
+        table
+            .text(En)
+            .contains("outdated/1E: another directory has the same run")
+    );
+}
+
+#[test]
 fn temperature_splits_rows_only_within_a_benchmark() {
     let warm = || ("provenance/sampling/temperature", json!(0.8));
     let mut runs = vec![run("a", "1", &[]), run("a", "1", &[warm(), other_benchmark()])];
