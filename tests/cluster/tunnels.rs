@@ -9,16 +9,17 @@ use serde_json::json;
 
 use super::{assert_code, run_dir, write_sums};
 
-/// More than the tunnel carries in ten seconds, after which an unanswered ping would end an idle connection.
-const LARGE_BYTES: usize = 1_300_000;
+/// More than HTTP/2 sends ahead (2 MiB), plus what the tunnel carries in the ten seconds after which an unanswered ping ends
+/// an idle connection.
+const LARGE_BYTES: usize = 4_000_000;
 
 #[test]
 #[ignore = "slow tier"]
 fn upload_finishes_through_slow_tunnel() {
     let fleet = Fleet::start();
     // Short tests are sent in one request, which cannot be resumed.
-    let test = |number: usize| json!({"input": number.to_string().repeat(LARGE_BYTES / 10), "output": "0"});
-    let tests: Vec<_> = (0..10).map(test).collect();
+    let test = |number: usize| json!({"input": number.to_string().repeat(LARGE_BYTES / 40), "output": "0"});
+    let tests: Vec<_> = (10..30).map(test).collect();
     let problem = json!({"name": "long", "description": "Print 0.", "all_test_cases": tests});
     fs::write(fleet.place.path().join("long.jsonl"), problem.to_string()).unwrap();
 
