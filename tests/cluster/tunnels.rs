@@ -11,7 +11,7 @@ use super::{assert_code, run_dir, write_sums};
 
 /// More than HTTP/2 sends ahead (2 MiB), plus what the tunnel carries in the ten seconds after which an unanswered ping ends
 /// an idle connection.
-const LARGE_BYTES: usize = 4_000_000;
+const LARGE_BYTES: usize = 3_200_000;
 
 #[test]
 #[ignore = "slow tier"]

@@ -35,7 +35,7 @@ impl ChrootEnv {
     fn new(dist: &Path) -> Self {
         let place = TestDir::new();
         let root = place.path().join("root");
-        for dir in ["tmp", "etc", "lib", "dev"] {
+        for dir in ["tmp", "etc", "lib", "dev", "proc"] {
             fs::create_dir_all(root.join(dir)).unwrap();
         }
         // Create the standard kernel devices that every system has.
@@ -68,10 +68,12 @@ impl ChrootEnv {
         }
     }
 
-    /// Builds a command that runs inside the chroot.
+    /// Builds a command that runs inside the chroot. Like any container, it gets `/proc`, which names the user at the other
+    /// end of a connection.
     fn command(&self, program: &str, args: &[&str]) -> Command {
-        let mut command = self.place.command(Path::new("chroot"));
-        command.arg("root").arg(program).args(args).env("TMPDIR", "/tmp");
+        let mut command = self.place.command(Path::new("unshare"));
+        command.args(["--mount-proc=root/proc", "chroot", "root"]);
+        command.arg(program).args(args).env("TMPDIR", "/tmp");
         command
     }
 

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Size of the copy buffer, in bytes.
 const PIECE_BYTES: usize = 64 << 10;
 /// The speed of a slow network in each direction, in bytes per second.
-const SLOW_BYTES_PER_SECOND: f64 = 150_000.0;
+const SLOW_BYTES_PER_SECOND: f64 = 80_000.0;
 
 /// The state of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
