@@ -14,7 +14,7 @@ use super::{ChunkCounter, ClientError, CoordinatorConnection};
 /// The maximum number of concurrent uploads. The coordinator syncs blobs to disk much faster in groups than one by one.
 const UPLOADS_MAX: usize = 16;
 /// The size of a large blob's chunks. Concurrent uploads share the connection, and the coordinator waits one minute for each
-/// chunk. At this size, that allows about 20 kB/s.
+/// chunk. At this size, 50 kB/s are enough.
 const SHARED_CHUNK_BYTES: usize = 64 << 10;
 
 /// The maximum number of blobs held in memory at a time. The small blobs in a batch are sent in one request.
