@@ -167,13 +167,18 @@ impl TestGuess {
         2 * shown.iter().filter(|is_shown| **is_shown).count() > shown.len()
     }
 
+    /// Returns the entry's value for `output`, which is a field in a pair of fields, and otherwise a key of each test.
+    fn output_entry(&self) -> Option<&str> {
+        self.output.as_deref().or(self.output_key.as_deref())
+    }
+
     /// Returns the guess as a variable of `draft.j2`.
     pub(crate) fn template_variables(&self) -> minijinja::Value {
         context! {
             field => self.field.as_str(),
             key => self.key,
             value => self.value.as_str(),
-            output => self.output.as_deref().or(self.output_key.as_deref()),
+            output => self.output_entry(),
             is_public => self.is_public,
             is_optional => self.is_optional,
         }
@@ -182,7 +187,7 @@ impl TestGuess {
     /// Writes the entry as an inline table of TOML.
     pub(crate) fn to_toml(&self) -> String {
         let value = serde_json::Value::from(self.value.as_str());
-        let output = match self.output.as_deref().or(self.output_key.as_deref()) {
+        let output = match self.output_entry() {
             Some(field) => format!(", output = {}", serde_json::Value::from(field)),
             None => String::new(),
         };

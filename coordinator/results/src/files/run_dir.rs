@@ -12,7 +12,6 @@ mod problem_reader;
 pub mod tree;
 
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +20,7 @@ use bytes::Bytes;
 use directory::DirectoryHandle;
 use roundhouse_core::clock::WallTimestamp;
 use roundhouse_core::views::summary::RunSummary;
+use roundhouse_storage::disk::if_found;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
@@ -162,10 +162,8 @@ impl RunDir {
     /// Fails if the file cannot be removed.
     pub fn remove_html(&self) -> Result<(), RunDirError> {
         let path = self.path().join(HTML_REPORT_FILE);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(RunDirError::write(&path, error)),
-            Ok(()) | Err(_) => Ok(()),
-        }
+        if_found(fs::remove_file(&path)).map_err(|error| RunDirError::write(&path, error))?;
+        Ok(())
     }
 
     /// Sets the directory's modification time to now, which breaks its [seal](Self::is_sealed).
