@@ -1,14 +1,17 @@
 //! Opens everything in the archives that releases have left in `compat/` of the test data, and finishes their open runs.
 //!
 //! The parts of an archive are found by their files, so a new archive only needs an entry below. Its figures come from
-//! the README beside the archives.
+//! the README beside the archives. The archive 52f75b0 has its own tests in [`verdicts`], which run in parallel.
 
 mod comparisons;
+mod experiments;
 mod fleets;
 mod remarks;
 mod reuse;
 mod stopped_runs;
+mod stored_summary;
 mod unpacked;
+mod verdicts;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -82,12 +85,14 @@ fn file_of(test: &str) -> String {
 fn every_archive_has_a_test() {
     let Some(shared) = shared() else { return };
     let mut files = entries(&shared.join("compat"));
-    files.retain(|file| file != "README.md" && !TESTS.iter().any(|test| file_of(test) == *file));
+    files.retain(|file| file != "README.md" && file != verdicts::ARCHIVE);
+    files.retain(|file| !TESTS.iter().any(|test| file_of(test) == *file));
     assert!(files.is_empty(), "add {files:?} to `archives!` in {}", file!());
 }
 
-fn check(file: &str, outcomes: &str, flags: &[(&str, &str)]) {
-    let Some(shared) = shared() else { return };
+/// Returns `None`, and reports the test as skipped, if this host cannot continue the archive's runs.
+fn unpack(file: &str) -> Option<UnpackedArchive> {
+    let shared = shared()?;
     // A run is pinned to the version of Python that judged its first program.
     let has_python = host::succeeds([
         host::SYSTEM_PYTHON,
@@ -97,11 +102,15 @@ fn check(file: &str, outcomes: &str, flags: &[(&str, &str)]) {
     if !Need::SHARED_DATA.check(has_python, "the archives need Python 3.11 as the system's Python")
         || !host::has_program(Need::SYSTEM_TOOLS, "zstd")
     {
-        return;
+        return None;
     }
-    let file = shared.join("compat").join(file);
+
+    Some(UnpackedArchive::of(&shared.join("compat").join(file)))
+}
+
+fn check(file: &str, outcomes: &str, flags: &[(&str, &str)]) {
+    let Some(archive) = unpack(file) else { return };
     let (mut found, mut expected) = (Vec::new(), Vec::from_iter(outcomes.split(", ")));
-    let archive = UnpackedArchive::of(&file);
     for part in &archive.place.entries() {
         let (path, calls_before) = (archive.path(part), archive.calls_n());
         let flags = flags
@@ -200,7 +209,9 @@ fn finish_method_run(archive: &UnpackedArchive) -> String {
 fn assert_same_summary(before: &Value, now: &Value) {
     let mut before = without_retired_keys(before.clone());
     let has_any = |key: &str| before["summary"][key].as_u64() > Some(0);
-    if (has_any("errors") || has_any("open")) && before["summary"]["pass_at_1"].is_number() {
+    let is_unfinished = has_any("errors") || has_any("open");
+    let has_old_scores = before["summary"]["pass_at_1"].is_number() && !has_any("errors_counted_as_failed");
+    if is_unfinished && has_old_scores {
         take_unfinished_scores(&mut before["summary"], &now["summary"]);
     }
 

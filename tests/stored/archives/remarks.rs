@@ -7,7 +7,6 @@
 mod contests;
 mod fleet;
 mod odd_models;
-mod stored_summary;
 
 use std::fs;
 use std::path::Path;
@@ -15,9 +14,9 @@ use std::path::Path;
 use roundhouse_tests::{assert_has, json};
 use serde_json::{Value, json};
 
-use self::stored_summary::report_again;
 use super::reuse::ArchivedModel;
 use super::stopped_runs::{caveat_kinds, first_run, summary};
+use super::stored_summary::report_again;
 use super::unpacked::{UnpackedArchive, runs_below, scores};
 
 /// The problems that are judged as `code_contests`, which no other archive has.
@@ -201,7 +200,7 @@ fn finish_open_runs(archive: &UnpackedArchive) -> String {
     scores(&archive.path("opened"))
 }
 
-fn report_large_run(archive: &UnpackedArchive) -> String {
+pub(super) fn report_large_run(archive: &UnpackedArchive) -> String {
     let run_dir = first_run(archive, "large");
     let assert_table_has_score = || {
         let table: Value = archive
@@ -236,7 +235,7 @@ fn run(archive: &UnpackedArchive, command: &str, exit_code: i32) -> Vec<Value> {
 }
 
 /// Like [`run`], but with additional environment variables.
-fn run_with(
+pub(super) fn run_with(
     archive: &UnpackedArchive,
     command: &str,
     environment: &[(&str, &str)],
@@ -267,7 +266,7 @@ fn passed_problems(run_dir: &Path) -> Vec<Value> {
     passed.map(|mut result| result["source_id"].take()).collect()
 }
 
-fn results(run_dir: &Path) -> Vec<Value> {
+pub(super) fn results(run_dir: &Path) -> Vec<Value> {
     let mut file = json(&run_dir.join("summary.json"));
     serde_json::from_value(file["results"].take()).unwrap()
 }

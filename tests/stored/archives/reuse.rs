@@ -241,6 +241,16 @@ pub(super) struct ArchivedModel(Child);
 impl ArchivedModel {
     /// `command` is the server's script, with the arguments that come before the port.
     pub(super) fn start(archive: &UnpackedArchive, command: &[&str], port: u16) -> Self {
+        Self::start_with(archive, command, port, &[])
+    }
+
+    /// Like [`Self::start`], but with additional environment variables.
+    pub(super) fn start_with(
+        archive: &UnpackedArchive,
+        command: &[&str],
+        port: u16,
+        environment: &[(&str, &str)],
+    ) -> Self {
         let address = (Ipv4Addr::LOCALHOST, port);
         wait_until(&format!("port {port} is free"), || {
             TcpListener::bind(address).is_ok()
@@ -249,6 +259,7 @@ impl ArchivedModel {
         let mut python = archive.place.command(SYSTEM_PYTHON.as_ref());
         python.args(command).arg(port.to_string());
         python.env("SUMS_CALLS", archive.path("calls.jsonl"));
+        python.envs(environment.iter().copied());
         let model = Self(python.spawn().unwrap());
 
         wait_until("the archive's model server listens", || {

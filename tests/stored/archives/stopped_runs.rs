@@ -9,7 +9,7 @@ use roundhouse_tests::{assert_has, json, wait_until};
 use serde_json::{Value, json};
 
 use super::reuse::{ArchivedModel, assert_calls, assert_extraction, is_finished, sorted_scores};
-use super::unpacked::{UnpackedArchive, runs_below, scores};
+use super::unpacked::{UnpackedArchive, runs_below, scores, words};
 use super::{assert_same_summary, finish_local_runs, replay};
 
 /// The archive's own benchmark, which no other archive has.
@@ -253,6 +253,16 @@ fn finish_fleet(archive: &UnpackedArchive) -> String {
 ///
 /// The archive was made in `stored_dir`. `generation` has the flags that only the generation worker takes.
 pub(super) fn start_fleet(archive: &UnpackedArchive, stored_dir: &str, generation: &str) -> Fleet {
+    let mut fleet = start_coordinator(archive, stored_dir);
+
+    let evaluation = format!("--role eval --slots 1 --python {SYSTEM_PYTHON}");
+    join(archive, &mut fleet, "eval", &evaluation);
+    join(archive, &mut fleet, "gen", &format!("--role gen {generation}"));
+    fleet
+}
+
+/// Starts the fleet's coordinator without workers. The archive was made in `stored_dir`.
+pub(super) fn start_coordinator(archive: &UnpackedArchive, stored_dir: &str) -> Fleet {
     let dir = archive.path("fleet").display().to_string();
     let mut fleet = Fleet::start_with(&[
         "--data-dir",
@@ -262,19 +272,23 @@ pub(super) fn start_fleet(archive: &UnpackedArchive, stored_dir: &str, generatio
     ]);
     fleet.worker_dir = archive.place.path().to_owned();
     archive.move_paths(stored_dir, &archive.path("fleet/wgen/traced-files.json"));
-
-    let evaluation = format!("--slots 1 --python {SYSTEM_PYTHON}");
-    let environment = [("PATH", "/usr/bin:/bin"), ("PYTHONDONTWRITEBYTECODE", "1")];
-    for (role, own) in [("eval", evaluation.as_str()), ("gen", generation)] {
-        let flags = format!("--role {role} --name {role} --data-dir fleet/w{role} {own}");
-        let flags: Vec<&str> = flags.split(' ').collect();
-
-        let worker = fleet.join(&flags, &environment);
-        wait_until(&format!("`{role}` has joined"), || {
-            fleet.worker_output(worker).contains("joined")
-        });
-    }
     fleet
+}
+
+/// Starts a worker in its stored data directory, and waits until it has joined.
+pub(super) fn join(archive: &UnpackedArchive, fleet: &mut Fleet, name: &str, flags: &str) {
+    let flags = format!("--name {name} --data-dir fleet/w{name} {flags}");
+    let calls_file = archive.path("calls.jsonl");
+    let environment = [
+        ("PATH", "/usr/bin:/bin"),
+        ("PYTHONDONTWRITEBYTECODE", "1"),
+        ("SUMS_CALLS", calls_file.to_str().unwrap()),
+    ];
+
+    let worker = fleet.join(&words(&flags), &environment);
+    wait_until(&format!("`{name}` has joined"), || {
+        fleet.worker_output(worker).contains("joined")
+    });
 }
 
 /// Raises the budget of the experiment `budget` twice. A deleted run has used 60 of its tokens.

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 const STORED_PORT: &str = ":25001/";
 /// The weights that the model server has named, in the archives that store them.
 pub(super) const WEIGHTS: &str = "weights/mock";
-/// The start of the label of a call that the server of cec10de always rejects. Such a call costs nothing.
-const REJECTED_CALL: &str = "odd 10 ";
+/// The starts of the labels of the calls that the servers of cec10de and 52f75b0 always reject. Such a call costs nothing.
+const REJECTED_CALLS: [&str; 2] = ["odd 10 ", "mock 10 "];
 
 pub(super) struct UnpackedArchive {
     pub(super) place: TestDir,
@@ -74,7 +74,7 @@ impl UnpackedArchive {
     /// Like [`Self::try_coordinator`], but with additional environment variables.
     pub(super) fn try_coordinator_with(&self, line: &str, environment: &[(&str, &str)]) -> ProcessOutput {
         let mut command = self.place.command(&coordinator());
-        command.args(line.split_whitespace()).env("PATH", "/usr/bin:/bin");
+        command.args(words(line)).env("PATH", "/usr/bin:/bin");
         // A fleet without credentials reuses only the runs of the same user name.
         command.env("USER", "lab");
         command.envs(environment.iter().copied());
@@ -110,10 +110,25 @@ impl UnpackedArchive {
     /// Reads the log of the archive's own server, without the calls that it always rejects.
     fn served_lines(&self) -> Vec<String> {
         let log = fs::read_to_string(self.path("calls.jsonl")).unwrap_or_default();
-        let rejected = format!("\"label\": \"{REJECTED_CALL}");
-        let lines = log.lines().filter(|line| !line.contains(&rejected));
+        let rejected = REJECTED_CALLS.map(|start| format!("\"label\": \"{start}"));
+        let is_rejected = |line: &str| rejected.iter().any(|label| line.contains(label));
+        let lines = log.lines().filter(|line| !is_rejected(line));
         lines.map(str::to_owned).collect()
     }
+}
+
+/// Splits a command line at its spaces. A text in single quotes is one word.
+pub(super) fn words(line: &str) -> Vec<&str> {
+    let mut words = Vec::new();
+    for (index, part) in line.split('\'').enumerate() {
+        let is_quoted = index % 2 == 1;
+        if is_quoted {
+            words.push(part);
+        } else {
+            words.extend(part.split_whitespace());
+        }
+    }
+    words
 }
 
 /// Every problem asks for `a+b+N`. For N = 3, 10, 17, … the answer is `a-b+N`, which earns a part of a contest's points.

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use super::stored_summary::report_again;
 use super::{CONTEST_PROBLEMS, assert_labels, passed_problems, resume_command, run, run_command};
 use crate::stored::archives::reuse::sorted_scores;
 use crate::stored::archives::stopped_runs::first_run;
+use crate::stored::archives::stored_summary::report_again;
 use crate::stored::archives::unpacked::{UnpackedArchive, runs_below};
 
 /// A variant of the benchmark, as the release judged it.

@@ -2,16 +2,16 @@
 //! continues them.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::{assert_has, wait_until};
 use serde_json::Value;
 
-use super::stored_summary::StoredSummary;
 use super::{PORT, STORED_DIR, SUMS, assert_labels, contests, json_lines, odd_models, results};
-use crate::stored::archives::reuse::{is_finished, replace_server, sorted_scores};
-use crate::stored::archives::stopped_runs::{first_run, start_fleet, status, summary, wait_for_rest};
+use crate::stored::archives::experiments::{first_run_of, move_server, runs_of, submit, wait_for_reports};
+use crate::stored::archives::reuse::sorted_scores;
+use crate::stored::archives::stopped_runs::{start_fleet, status, summary};
+use crate::stored::archives::stored_summary::StoredSummary;
 use crate::stored::archives::unpacked::{UnpackedArchive, runs_below, scores};
 
 /// The id of the model server in the fleet's stored calls.
@@ -70,11 +70,8 @@ pub(super) fn finish(archive: &UnpackedArchive) -> String {
 
 /// Starts the fleet, and waits until its open runs have their reports.
 fn finish_open_runs(archive: &UnpackedArchive) -> Fleet {
-    // A fleet takes a loopback address on a host with another name for another server, and would copy no samples.
     let url = format!("http://127.0.0.1:{PORT}/v1");
-    let host = rustix::system::uname();
-    let address = format!("{url} {}", host.nodename().to_string_lossy());
-    replace_server(archive, STORED_SERVER, &address);
+    move_server(archive, STORED_SERVER, &url);
 
     let generation = format!("--slots 32 --endpoint lab={url} --method mine=fleet/mine/method.py:solve");
     let mut fleet = None;
@@ -198,30 +195,4 @@ fn undo_edit(archive: &UnpackedArchive, fleet: &Fleet) {
 
     wait_for_reports(&first_run_of(archive, "outdated"));
     assert_eq!(runs_of(archive, "outdated").len(), 2);
-}
-
-/// Submits an experiment, and returns the calls that are made until none of its runs is active.
-fn submit(archive: &UnpackedArchive, fleet: &Fleet, flags: &str, name: &str) -> Vec<Value> {
-    archive.calls_during(|| {
-        archive.coordinator(&format!(
-            "submit {flags} --name {name} --coordinator {}",
-            fleet.url
-        ));
-        wait_for_rest(fleet, name);
-    })
-}
-
-fn wait_for_reports(run_dir: &Path) {
-    let file = run_dir.join("summary.json");
-    wait_until(&format!("{} has its reports", run_dir.display()), || {
-        is_finished(&file)
-    });
-}
-
-fn first_run_of(archive: &UnpackedArchive, experiment: &str) -> PathBuf {
-    first_run(archive, &format!("fleet/out/{experiment}"))
-}
-
-fn runs_of(archive: &UnpackedArchive, experiment: &str) -> Vec<PathBuf> {
-    runs_below(&archive.path("fleet/out").join(experiment))
 }

@@ -6,23 +6,16 @@ use std::path::{Path, PathBuf};
 use roundhouse_tests::json;
 use serde_json::Value;
 
-use super::assert_labels;
-use crate::stored::archives::assert_same_summary;
-use crate::stored::archives::stopped_runs::caveat_kinds;
-use crate::stored::archives::unpacked::UnpackedArchive;
+use super::assert_same_summary;
+use super::stopped_runs::caveat_kinds;
+use super::unpacked::UnpackedArchive;
 
 /// The keys whose values are sentences for the reader, at any depth of a summary.
 const WORDED_KEYS: [&str; 4] = ["caveats", "failure_message", "notes", "remarks"];
 
 /// Deletes the summary of a finished run. `report` must write it again without a call.
 pub(super) fn report_again(archive: &UnpackedArchive, run_dir: &Path) {
-    let stored = StoredSummary::take(run_dir);
-
-    let in_archive = run_dir.strip_prefix(archive.place.path()).unwrap();
-    let calls = archive.calls_during(|| _ = archive.coordinator(&format!("report {}", in_archive.display())));
-
-    assert_labels(&calls, &[]);
-    stored.assert_is_kept();
+    StoredSummary::take(run_dir).assert_is_reported(archive);
 }
 
 /// The contents of a `summary.json` that the release wrote.
@@ -39,6 +32,24 @@ impl StoredSummary {
 
         fs::remove_file(&file).unwrap();
         Self { file, contents }
+    }
+
+    /// Leaves a key of the object `summary` out of the comparison.
+    pub(super) fn ignore(&mut self, key: &str) {
+        let fields = self.contents["summary"].as_object_mut().unwrap();
+        fields.remove(key);
+    }
+
+    /// Asserts that `report` writes the file again without a call.
+    pub(super) fn assert_is_reported(&self, archive: &UnpackedArchive) {
+        let run_dir = self.file.parent().unwrap();
+        let in_archive = run_dir.strip_prefix(archive.place.path()).unwrap();
+        let command = format!("report {}", in_archive.display());
+
+        let calls = archive.calls_during(|| _ = archive.coordinator(&command));
+
+        assert!(calls.is_empty(), "{calls:?}");
+        self.assert_is_kept();
     }
 
     pub(super) fn is_written_again(&self) -> bool {
