@@ -154,9 +154,7 @@ fn messages_of<'c>(
 
 /// Names the variant of the run's benchmark that has public tests, unless the run uses it.
 fn examples_hint(spec: &RunSpec, texts: &Texts) -> Option<String> {
-    let benchmark = Benchmark::built_in()
-        .iter()
-        .find(|benchmark| benchmark.title == spec.data_set.name)?;
+    let benchmark = Benchmark::titled(&spec.data_set.name)?;
     let would_help = !spec.judges_examples && benchmark.variants.named("examples").is_some();
     would_help.then(|| fill(texts.notes.examples_variant, &[&benchmark.name]))
 }

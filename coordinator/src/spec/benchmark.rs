@@ -125,8 +125,8 @@ impl BenchmarkChoice {
             && let Some(text) = only.to_str()
         {
             let (name, _) = split(text);
-            let is_benchmark =
-                has_manifest(name) || (!only.exists() && similar(name, built_in_names()).is_some());
+            let is_benchmark = has_manifest(name)
+                || (!only.exists() && similar(name, Benchmark::built_in_names()).is_some());
             if is_benchmark {
                 return Ok((Some(Self::parse(text, messages)?), &[]));
             }
@@ -571,8 +571,8 @@ pub fn has_manifest(directory: &str) -> bool {
 
 /// Returns the error for a name that is neither a built-in benchmark nor a benchmark directory.
 pub fn unknown(name: &str) -> anyhow::Error {
-    let all = in_backticks(built_in_names());
-    let hint = match similar(name, built_in_names()) {
+    let all = in_backticks(Benchmark::built_in_names());
+    let hint = match similar(name, Benchmark::built_in_names()) {
         Some(near) => format!("did you mean `{near}`? The built-in benchmarks are {all}"),
         None if Path::new(name).exists() => {
             format!(
@@ -583,12 +583,6 @@ pub fn unknown(name: &str) -> anyhow::Error {
         None => format!("the built-in benchmarks are {all}"),
     };
     usage(format!("unknown benchmark {}", quoted(name))).hint(hint)
-}
-
-fn built_in_names() -> impl Iterator<Item = &'static str> {
-    Benchmark::built_in()
-        .iter()
-        .map(|benchmark| benchmark.name.as_str())
 }
 
 /// Suggests the closest name to `text`, such as `mbpp+` for `MbppPlus`, or `v6` for `release_v6`.
@@ -629,7 +623,7 @@ mod tests {
             ("data/apps", None),
             ("swebench", None),
         ] {
-            assert_eq!(similar(text, built_in_names()), near, "{text}");
+            assert_eq!(similar(text, Benchmark::built_in_names()), near, "{text}");
         }
         assert_eq!(
             BenchmarkChoice::parse("livecodebench:release_v5", &mut MessageList::default())
@@ -669,7 +663,6 @@ mod tests {
     fn built_in_benchmarks_are_licensed_cited_and_pinned() {
         let for_own_files = ["humaneval-et", "leetcode", "mbpp-et", "training"];
         let downloadable = Benchmark::built_in()
-            .iter()
             .filter(|benchmark| !for_own_files.contains(&benchmark.name.as_str()))
             .filter(|benchmark| benchmark.layouts()[0].packages.is_none());
         for benchmark in downloadable {

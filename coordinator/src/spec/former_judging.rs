@@ -92,7 +92,7 @@ pub fn former_comparator(spec: &RunSpec) -> Comparator {
     }
 
     let (format, _container) = spec.data_set.format.split_once(' ').unwrap_or_default();
-    let mut layouts = Benchmark::built_in().iter().flat_map(Benchmark::layouts);
-    let layout = layouts.find(|layout| layout.format == format && layout.title == spec.data_set.name);
+    let layouts = Benchmark::titled(&spec.data_set.name).map_or_default(Benchmark::layouts);
+    let layout = layouts.iter().find(|layout| layout.format == format);
     layout.map_or(spec.evaluation.comparator, |layout| layout.comparator)
 }

@@ -102,8 +102,7 @@ impl ProblemOrigin {
             return None;
         }
 
-        let mut built_in = Benchmark::built_in().iter();
-        if built_in.any(|benchmark| benchmark.title == layout.title && benchmark.citation.is_some()) {
+        if Benchmark::titled(&layout.title).is_some_and(|benchmark| benchmark.citation.is_some()) {
             return None;
         }
 

@@ -126,9 +126,7 @@ fn built_in_layout(data_set: &DataSet) -> Option<&'static RowLayout> {
         return layout_in(Benchmark::named(split(name).0)?, data_set);
     }
 
-    Benchmark::built_in()
-        .iter()
-        .find_map(|benchmark| layout_in(benchmark, data_set))
+    Benchmark::built_in().find_map(|benchmark| layout_in(benchmark, data_set))
 }
 
 impl KeptFlags<'_> {

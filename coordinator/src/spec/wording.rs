@@ -100,9 +100,7 @@ impl BenchmarkChoice {
         }
 
         let hint = if wordings.is_empty() {
-            let worded = Benchmark::built_in()
-                .iter()
-                .filter(|other| !other.wordings.is_empty());
+            let worded = Benchmark::built_in().filter(|other| !other.wordings.is_empty());
             let names = in_backticks(worded.map(|other| other.name.as_str()));
             format!("leave out `--wording`; the benchmarks with a published wording are {names}")
         } else {

@@ -4,6 +4,7 @@
 //! A benchmark is pure data: its templates only produce text, and its harness is only stored for use in the sandbox.
 //! This module never runs a command or reads a file outside the benchmark's directory.
 
+mod built_in;
 mod checkers;
 pub mod download;
 pub mod environment;
@@ -15,17 +16,19 @@ pub(crate) mod files;
 mod layout;
 pub(crate) mod manifest;
 pub mod protocol;
+mod recognition;
 pub(crate) mod template;
 pub mod wording;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use roundhouse_proto::{Comparator, KnownFault};
 use serde::Deserialize as _;
 use toml::de::{DeTable, Deserializer};
 
+pub(crate) use self::built_in::BenchmarkOutline;
 use self::download::{BenchmarkVariants, DownloadSource};
 pub use self::error::BenchmarkError;
 use self::error::{ManifestError, ensure};
@@ -35,17 +38,9 @@ pub use self::layout::RowLayout;
 pub(crate) use self::layout::{RowMapping, TestForm, TestSource};
 use self::manifest::BenchmarkManifest;
 use self::protocol::{BenchmarkProtocol, CODER, ProtocolsByVariant};
+pub(crate) use self::recognition::LayoutChoice;
 use self::wording::Wording;
-use crate::RowPurpose;
-use crate::container::{CellKind, SheetColumns};
 use crate::judging::RuleSource;
-use crate::value::JsonObject;
-
-static BUILT_IN: LazyLock<Vec<Benchmark>> = LazyLock::new(|| {
-    let read = |name| Benchmark::from_files(name, BenchmarkFiles::new(FileSource::BuiltIn(name)));
-    let all: Result<_, _> = files::built_in_names().map(read).collect();
-    all.expect("a test reads every built-in benchmark")
-});
 
 /// A benchmark: where its data is, what its rows mean, and how programs are judged and scored.
 #[derive(Debug)]
@@ -74,16 +69,6 @@ pub struct Benchmark {
 }
 
 impl Benchmark {
-    /// Returns the built-in benchmarks, sorted by name.
-    pub fn built_in() -> &'static [Self] {
-        &BUILT_IN
-    }
-
-    /// The built-in benchmark with this name.
-    pub fn named(name: &str) -> Option<&'static Self> {
-        BUILT_IN.iter().find(|benchmark| benchmark.name == name)
-    }
-
     /// Reads the benchmark in a directory.
     ///
     /// # Errors
@@ -101,13 +86,6 @@ impl Benchmark {
         });
         files.texts.insert(MANIFEST.to_owned(), text);
         Self::from_files("draft", files)
-    }
-
-    /// Returns the built-in benchmark that has this layout.
-    pub fn with_layout(layout: &Arc<RowLayout>) -> Option<&'static Self> {
-        BUILT_IN
-            .iter()
-            .find(|benchmark| benchmark.layouts.contains(layout))
     }
 
     /// Returns the built-in benchmark that the key `extends` names.
@@ -213,7 +191,7 @@ impl Benchmark {
     /// Whether its rows can be recognised without `--benchmark`.
     pub fn is_recognised(&self) -> bool {
         let layout = &self.layouts[0];
-        layout.recognize.is_some() && !layout.is_only_suggested
+        layout.recognize.is_some() && !layout.is_only_suggested()
     }
 
     fn from_files(name: &str, mut files: BenchmarkFiles) -> Result<Self, BenchmarkError> {
@@ -224,7 +202,7 @@ impl Benchmark {
         })?;
         let located = |mistake: ManifestError| mistake.located(path.clone(), &text);
         let mut keys = DeTable::parse(&text).map_err(|error| located(error.into()))?;
-        // A built-in benchmark cannot look up another one while they are being built.
+        // Only a user's benchmark can extend another one.
         if files.directory().is_some() {
             files.extended = extension::resolve(keys.get_mut()).map_err(located)?;
         }
@@ -288,88 +266,6 @@ impl Benchmark {
             files,
         })
     }
-}
-
-/// Chooses the layout of a row.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct LayoutChoice<'b> {
-    /// The benchmark whose layouts are considered; by default all built-in ones.
-    pub(crate) benchmark: Option<&'b Benchmark>,
-    pub(crate) purpose: RowPurpose,
-}
-
-impl LayoutChoice<'_> {
-    /// Returns the layout of the highest priority that recognises the row, or else the benchmark's main layout.
-    pub(crate) fn layout_of(self, row: &JsonObject) -> Option<Arc<RowLayout>> {
-        let candidates = self.benchmark.map_or(Benchmark::built_in(), std::slice::from_ref);
-        let flat = self
-            .best_flat(candidates, row)
-            .or_else(|| self.benchmark?.layouts.first());
-        self.best_nested(candidates, row, flat).or(flat).cloned()
-    }
-
-    /// Returns the columns of all layouts, without decoding any cell, so that a sheet's layout can be chosen.
-    pub(crate) fn sheet_columns(self) -> Arc<SheetColumns> {
-        static BUILT_IN_COLUMNS: LazyLock<Arc<SheetColumns>> = LazyLock::new(|| text_columns(&BUILT_IN));
-
-        match self.benchmark {
-            Some(benchmark) => text_columns(std::slice::from_ref(benchmark)),
-            None => Arc::clone(&BUILT_IN_COLUMNS),
-        }
-    }
-
-    /// Like [`Self::layout_of`], but a built-in layout with nested tests also competes with the benchmark's layouts.
-    pub(crate) fn layout_of_sent(self, row: &JsonObject) -> Option<Arc<RowLayout>> {
-        let layout = self.layout_of(row);
-        if self.benchmark.is_some()
-            && let Some(nested) = self.best_nested(Benchmark::built_in(), row, layout.as_ref())
-        {
-            return Some(Arc::clone(nested));
-        }
-        layout
-    }
-
-    /// Chooses among the layouts without nested tests.
-    fn best_flat<'c>(self, candidates: &'c [Benchmark], row: &JsonObject) -> Option<&'c Arc<RowLayout>> {
-        let layouts = candidates.iter().flat_map(Benchmark::layouts);
-        self.best(layouts.filter(|layout| !layout.mapping.is_nested()), row, None)
-    }
-
-    /// Chooses among the layouts with nested tests. `fallback` is the layout that the row would have otherwise.
-    fn best_nested<'c>(
-        self,
-        candidates: &'c [Benchmark],
-        row: &JsonObject,
-        fallback: Option<&Arc<RowLayout>>,
-    ) -> Option<&'c Arc<RowLayout>> {
-        let layouts = candidates.iter().flat_map(Benchmark::layouts);
-        self.best(layouts.filter(|layout| layout.mapping.is_nested()), row, fallback)
-    }
-
-    /// Returns the layout of the highest priority that recognises the row.
-    fn best<'c>(
-        self,
-        layouts: impl Iterator<Item = &'c Arc<RowLayout>>,
-        row: &JsonObject,
-        fallback: Option<&Arc<RowLayout>>,
-    ) -> Option<&'c Arc<RowLayout>> {
-        let is_complete = || fallback.is_some_and(|layout| layout.fits(row));
-        let recognised = layouts.filter_map(|layout| {
-            let priority = layout.priority_for(row, self.purpose, is_complete)?;
-            Some((priority, layout))
-        });
-
-        let (_, best) = recognised.max_by_key(|(priority, _)| *priority)?;
-        Some(best)
-    }
-}
-
-fn text_columns(benchmarks: &[Benchmark]) -> Arc<SheetColumns> {
-    let mut columns = SheetColumns::default();
-    for layout in benchmarks.iter().flat_map(Benchmark::layouts) {
-        columns.add(CellKind::Text, layout.column_names());
-    }
-    Arc::new(columns)
 }
 
 #[cfg(test)]

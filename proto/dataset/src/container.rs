@@ -232,6 +232,14 @@ impl DataFile {
         Self { columns, ..self }
     }
 
+    /// Whether the file is neither JSON nor a binary table, so that [`Self::with_columns`] may decide how it is read.
+    pub(crate) fn may_be_sheet(&self) -> bool {
+        match self.rows(&FieldProjection::All) {
+            Ok(rows) => rows.container == ContainerFormat::Csv,
+            Err(_) => true,
+        }
+    }
+
     /// Lets a row of JSON span several lines, provided that `is_row` accepts the first object. Returns whether it does.
     pub(crate) fn allow_indented_rows(&mut self, is_row: impl FnOnce(&JsonObject) -> bool) -> bool {
         self.has_indented_rows = true;

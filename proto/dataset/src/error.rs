@@ -393,7 +393,6 @@ pub(crate) fn draft_command(path: &Path) -> String {
 
 pub(super) fn known_benchmarks() -> String {
     let titles: Vec<&str> = crate::Benchmark::built_in()
-        .iter()
         .filter(|benchmark| benchmark.is_recognised())
         .map(|benchmark| benchmark.title.as_str())
         .collect();

@@ -15,7 +15,7 @@ use roundhouse_proto::{Digest, Language, Tier};
 
 pub use self::problem::{ProblemHead, UnpackedProblem};
 use self::unpack::Unpacker;
-use crate::benchmark::{Benchmark, LayoutChoice, RowLayout};
+use crate::benchmark::{Benchmark, BenchmarkOutline, LayoutChoice, RowLayout};
 use crate::container::{DataFile, SheetColumns};
 use crate::contest::search::LEVELS_MAX;
 use crate::contest::{self, PackageSource};
@@ -75,18 +75,22 @@ impl LoadedDataset {
     }
 
     fn find_suggested(&self) -> Option<&'static Benchmark> {
-        if self.info.layout.mapping.is_custom || self.info.layout.is_only_suggested {
+        let layout = &self.info.layout;
+        if layout.mapping.is_custom || layout.is_only_suggested() {
             return None;
         }
 
         // A row can be large, so the names of the fields decide first.
-        Benchmark::built_in().iter().find(|benchmark| {
-            let layout = &benchmark.layouts()[0];
-            let mut test_fields = layout.mapping.tests.iter().flat_map(|test| test.fields());
-            (layout.is_only_suggested || self.info.layout.shows_hidden_tests_of(layout))
+        let outline = BenchmarkOutline::all().iter().find(|outline| {
+            let Some(rule) = &outline.rules[0] else {
+                return false;
+            };
+            let mut test_fields = outline.tests.iter().flat_map(|test| test.fields());
+            (rule.is_only_suggested || layout.shows_hidden(&outline.tests))
                 && test_fields.all(|field| self.fields.has_name(field))
-                && self.first_row().is_some_and(|row| layout.matches(&row))
-        })
+                && self.first_row().is_some_and(|row| rule.matches(&row))
+        })?;
+        Some(outline.benchmark())
     }
 
     fn first_row(&self) -> Option<JsonObject> {
@@ -389,11 +393,15 @@ fn field_doubts(layout: &RowLayout, fields: &RowFields) -> Vec<FileSetIssue> {
 
 /// Detects a file's layout from its first row. `file_count` is the total number of files.
 fn recognise(
-    file: DataFile,
+    mut file: DataFile,
     choice: LayoutChoice<'_>,
     file_count: usize,
 ) -> Result<RecognisedFile, DatasetError> {
-    let mut file = file.with_columns(choice.sheet_columns());
+    // Knowing all columns means building all benchmarks, and only a sheet needs them.
+    if file.may_be_sheet() {
+        file = file.with_columns(choice.sheet_columns());
+    }
+
     let is_problem = |row: &JsonObject| {
         choice
             .layout_of(row)

@@ -56,7 +56,6 @@ struct ListedVariant {
 pub fn run(args: &ListArgs) -> anyhow::Result<()> {
     let hub = Hub::from_environment();
     let benchmarks: Vec<ListedBenchmark> = Benchmark::built_in()
-        .iter()
         .map(|benchmark| listed(benchmark, &hub))
         .collect();
     if args.json {
@@ -78,7 +77,6 @@ pub fn run(args: &ListArgs) -> anyhow::Result<()> {
         hub.cache.display()
     );
     let package_formats = Benchmark::built_in()
-        .iter()
         .filter(|benchmark| benchmark.layouts()[0].packages.is_some())
         .map(|benchmark| benchmark.name.as_str());
     note!(
@@ -87,7 +85,6 @@ pub fn run(args: &ListArgs) -> anyhow::Result<()> {
     );
 
     let extended = Benchmark::built_in()
-        .iter()
         .filter(|benchmark| !benchmark.is_recognised() && benchmark.layouts()[0].packages.is_none())
         .map(|benchmark| benchmark.name.as_str());
     note!(

@@ -9,16 +9,16 @@ use roundhouse_proto::run::benchmark::BenchmarkRules;
 use roundhouse_proto::run::judging::TimeLimitScope;
 use roundhouse_proto::{Comparator, Digest, Language, Limits, TaskType, TestSeparation, Tier};
 
-pub(super) use self::build::{build_all, comparator, time_limit_ms};
+pub(super) use self::build::{build_all, comparator, recognition, tests, time_limit_ms};
 use super::checkers::PythonCheckers;
 use super::environment::PythonEnvironment;
 use super::examples::StatementExamples;
 use super::manifest::{FieldKeys, NameList};
+use super::recognition::{Recognition, is_reward};
 use super::template::{Template, TextSource};
 use crate::RowPurpose;
 use crate::base::BaseRules;
 use crate::contest::PackageKeys;
-use crate::rows::nested;
 use crate::value::JsonObject;
 
 /// One row format of a benchmark, with the rules for problems in that format.
@@ -68,9 +68,7 @@ pub struct RowLayout {
     harness_revision: u32,
     scores: BTreeMap<String, Vec<Tier>>,
     usual_packages: Vec<String>,
-    pub(crate) recognize: Option<(Template, i32)>,
-    /// Whether rows that match `recognize` only get a warning that names this benchmark.
-    pub(crate) is_only_suggested: bool,
+    pub(crate) recognize: Option<Recognition>,
     pub(crate) mapping: RowMapping,
     /// The mappings that replace the usual one for the rows for which their conditions hold.
     pub(crate) forms: Vec<(Template, RowMapping)>,
@@ -221,13 +219,14 @@ impl RowLayout {
 
     /// Whether this layout has only public tests in a field that holds hidden tests of `other`.
     pub fn shows_hidden_tests_of(&self, other: &Self) -> bool {
-        let mut hidden_by_other = other
-            .mapping
-            .tests
-            .iter()
-            .filter(|test| test.tier != Tier::Public);
+        self.shows_hidden(&other.mapping.tests)
+    }
 
-        hidden_by_other.any(|hidden| {
+    /// Whether this layout has only public tests in a field that holds the hidden ones among `tests`.
+    pub(crate) fn shows_hidden(&self, tests: &[TestSource]) -> bool {
+        let mut hidden_tests = tests.iter().filter(|test| test.tier != Tier::Public);
+
+        hidden_tests.any(|hidden| {
             let same_field = self
                 .mapping
                 .tests
@@ -336,33 +335,9 @@ impl RowLayout {
             .collect()
     }
 
-    /// Whether the row matches `recognize`.
-    pub(crate) fn matches(&self, row: &JsonObject) -> bool {
-        self.recognize
-            .as_ref()
-            .is_some_and(|(when, _)| when.holds_for(row, &[]))
-    }
-
-    /// Returns this layout's detection priority, or None if the layout does not recognise the row. `is_complete` tells
-    /// whether the row fits a layout without nested tests.
-    pub(super) fn priority_for(
-        &self,
-        row: &JsonObject,
-        purpose: RowPurpose,
-        is_complete: impl Fn() -> bool,
-    ) -> Option<i32> {
-        if self.is_only_suggested {
-            return None;
-        }
-
-        let (when, priority) = self.recognize.as_ref()?;
-        let has_nested = nested::has_any(&self.mapping.nested, row);
-        let facts = [
-            is_reward(purpose),
-            ("has_nested", has_nested),
-            ("is_complete", is_complete()),
-        ];
-        when.holds_for(row, &facts).then_some(*priority)
+    /// Whether the rows that it recognises only get a warning that names its benchmark.
+    pub(crate) fn is_only_suggested(&self) -> bool {
+        self.recognize.as_ref().is_some_and(|rule| rule.is_only_suggested)
     }
 
     /// Returns the mapping of the first form whose condition holds for the row, or else the usual one.
@@ -382,8 +357,4 @@ impl RowLayout {
         let form = forms.find(|(when, _)| when.holds_for(row, &[is_reward(purpose)]));
         form.map_or(&self.mapping, |(_, mapping)| mapping)
     }
-}
-
-fn is_reward(purpose: RowPurpose) -> (&'static str, bool) {
-    ("is_reward", purpose == RowPurpose::Reward)
 }

@@ -11,6 +11,7 @@ use strum::VariantArray;
 use tempfile::TempDir;
 
 use super::*;
+use crate::RowPurpose;
 use crate::UnpackedProblem;
 use crate::error::RowError;
 use crate::parse::parse;
@@ -67,12 +68,36 @@ fn cases(row: &Problem) -> serde_json::Value {
 
 #[test]
 fn built_in_benchmarks_load_from_directories() {
-    assert!(Benchmark::built_in().len() >= 8);
+    assert!(Benchmark::built_in().count() >= 8);
     for built_in in Benchmark::built_in() {
         let files = built_in.files().iter();
         let files = Vec::from_iter(files.map(|(name, text)| (name.as_str(), text.as_bytes())));
         let copy = Benchmark::read(directory(&files).path()).unwrap();
         assert_eq!((&copy.title, copy.files()), (&built_in.title, built_in.files()));
+    }
+}
+
+#[test]
+fn outlines_agree_with_their_benchmarks() {
+    let outlines = BenchmarkOutline::all();
+    assert_eq!(outlines.len(), Benchmark::built_in().count());
+
+    for outline in outlines {
+        let benchmark = outline.benchmark();
+        let layouts = benchmark.layouts();
+        let outlined_rules = outline.rules.iter().map(Option::as_ref);
+        let built_rules = layouts.iter().map(|layout| layout.recognize.as_ref());
+        let describe = |rule: Option<&recognition::Recognition>| {
+            rule.map(|rule| (rule.priority, rule.when.names().collect::<Vec<_>>().join(" ")))
+        };
+
+        assert!(
+            outlined_rules.map(describe).eq(built_rules.map(describe)),
+            "{}",
+            benchmark.name
+        );
+        assert_eq!(outline.tests.len(), layouts[0].mapping.tests.len());
+        assert_eq!(Benchmark::titled(&benchmark.title).unwrap().name, benchmark.name);
     }
 }
 
@@ -89,9 +114,10 @@ fn faults_are_found_by_id_within_their_variant() {
 
 #[test]
 fn built_in_layouts_have_unique_priorities() {
-    let layouts = Benchmark::built_in().iter().flat_map(Benchmark::layouts);
-    let layouts = layouts.filter(|layout| !layout.is_only_suggested);
-    let mut priorities = Vec::from_iter(layouts.filter_map(|layout| Some(layout.recognize.as_ref()?.1)));
+    let layouts = Benchmark::built_in().flat_map(Benchmark::layouts);
+    let layouts = layouts.filter(|layout| !layout.is_only_suggested());
+    let mut priorities =
+        Vec::from_iter(layouts.filter_map(|layout| Some(layout.recognize.as_ref()?.priority)));
     priorities.sort_unstable();
     assert!(
         priorities.windows(2).all(|pair| pair[0] < pair[1]),

@@ -37,7 +37,7 @@ impl RowLayout {
         names.extend(self.forms.iter().flat_map(|(when, _)| when.variables()));
 
         // A condition also names fields in strings, as in `"test" in fields`.
-        let condition_words = self.recognize.iter().flat_map(|(when, _)| when.names());
+        let condition_words = self.recognize.iter().flat_map(|rule| rule.when.names());
         names.extend(condition_words.filter(|word| !word.contains(char::is_uppercase)));
 
         with_roots(names.into_iter())

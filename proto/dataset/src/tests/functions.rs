@@ -127,7 +127,6 @@ fn error_for_invalid_function_row_identifies_the_field() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn mbpp_tests_that_expand_excessively_are_rejected() {
     let row = |tests: usize| {
         let setup = "#".repeat(100_000);

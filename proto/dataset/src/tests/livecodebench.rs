@@ -167,7 +167,6 @@ fn sizes_or_errors(bytes: &[u8], bounds: DataSetLimits) -> Vec<Result<usize, Pla
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn large_rows_and_their_errors_keep_row_order() {
     let (mut rows, mut expected) = (Vec::new(), Vec::new());
     for number in 1..=30_u32 {

@@ -149,7 +149,7 @@ fn problems_read_alike() {
         }
     });
 
-    for layout in Benchmark::built_in().iter().flat_map(Benchmark::layouts) {
+    for layout in Benchmark::built_in().flat_map(Benchmark::layouts) {
         assert!(
             layout.packages.is_some() || covered.contains(&layout.digest),
             "no row of {}",

@@ -167,7 +167,7 @@ fn benchmark(
     };
 
     let Some(benchmark) = Benchmark::named(name) else {
-        let names = Benchmark::built_in().iter().map(|known| known.name.clone());
+        let names = Benchmark::built_in_names().map(str::to_owned);
         return Err(one_of(names.collect()));
     };
 

@@ -19,6 +19,7 @@ use crate::benchmark::files::BenchmarkFiles;
 use crate::benchmark::manifest::{
     BaseKeys, BenchmarkManifest, JudgingKeys, LayoutKeys, ManifestScores, NameList, SpannedString, TestKeys,
 };
+use crate::benchmark::recognition::Recognition;
 use crate::benchmark::template::{Template, TextSource};
 use crate::rows::{checks_nothing, is_name};
 use crate::value::JsonObject;
@@ -140,7 +141,6 @@ fn layout(
         scores: scores(&keys.scores, &mapping.tests)?,
         usual_packages: identifiers(&judging.usual_packages)?,
         recognize: recognition(keys, files)?,
-        is_only_suggested: keys.recognize.as_ref().is_some_and(|rule| rule.suggest_only),
         mapping,
         forms,
         // This comes last, since the fields above read files.
@@ -148,13 +148,20 @@ fn layout(
     })
 }
 
-/// Returns the condition by which a layout recognises its rows, and its priority.
-fn recognition(keys: &LayoutKeys, files: &BenchmarkFiles) -> Result<Option<(Template, i32)>, ManifestError> {
+/// Returns the rule by which a layout recognises its rows.
+pub(in crate::benchmark) fn recognition(
+    keys: &LayoutKeys,
+    files: &BenchmarkFiles,
+) -> Result<Option<Recognition>, ManifestError> {
     let Some(rule) = &keys.recognize else {
         return Ok(None);
     };
-    let when = condition(&rule.when, files)?;
-    Ok(Some((when, rule.priority)))
+    Ok(Some(Recognition {
+        when: condition(&rule.when, files)?,
+        priority: rule.priority,
+        is_only_suggested: rule.suggest_only,
+        nested: keys.nested.clone(),
+    }))
 }
 
 fn condition(key: &SpannedString, files: &BenchmarkFiles) -> Result<Template, ManifestError> {
@@ -217,7 +224,10 @@ fn base_rules(keys: &BaseKeys, files: &mut BenchmarkFiles) -> Result<BaseRules, 
     })
 }
 
-fn tests(keys: &LayoutKeys, files: &mut BenchmarkFiles) -> Result<Vec<TestSource>, ManifestError> {
+pub(in crate::benchmark) fn tests(
+    keys: &LayoutKeys,
+    files: &mut BenchmarkFiles,
+) -> Result<Vec<TestSource>, ManifestError> {
     let fields = keys.fields.get_ref();
     let allows_code = fields.function.is_some() || fields.language.is_some();
 

@@ -69,7 +69,7 @@ fn piece_needs_its_hash_and_must_be_text() {
 
 #[test]
 fn base_model_needs_only_the_files_of_its_template() {
-    let benchmarks = Benchmark::built_in().iter();
+    let benchmarks = Benchmark::built_in();
     let wordings = benchmarks.flat_map(|benchmark| benchmark.wordings.values());
 
     for wording in wordings {
