@@ -1,10 +1,13 @@
-//! Tests runs on restricted hosts, which are slow, or have a low open file limit or a read-only working directory.
+//! Tests runs on restricted hosts, which start Python slowly, or have a low open file limit or a read-only working directory.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use serde_json::json;
 
 use super::*;
+use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::{ProcessOutput, coordinator};
 
 /// Time limit for a run, in seconds.
@@ -33,19 +36,54 @@ fn failing_to_copy_summary_is_only_a_warning() {
     assert!(ran.stdout.contains(&named), "{}", ran.stdout);
 }
 
+/// Creates a virtual environment whose interpreter runs the line `code` before it is examined. Returns that interpreter.
+fn python_with_hook(place: &TestDir, code: &str) -> PathBuf {
+    let created = place.shell("python3 -m venv --without-pip env && echo env/lib/*/site-packages");
+    let packages = place.path().join(created.stdout.trim());
+
+    // Only the examination reads the list of mapped files.
+    let hook = format!("import os; '/proc/self/maps' in open('/proc/self/cmdline').read() and {code}\n");
+    fs::write(packages.join("hook.pth"), hook).unwrap();
+    place.path().join("env/bin/python")
+}
+
+#[test]
+fn experiment_locates_and_examines_python_once() {
+    let place = TestDir::new();
+    let [located, examined] = ["located", "examined"].map(|name| place.path().join(name));
+    let python = python_with_hook(
+        &place,
+        &format!("print(os.getpid(), file=open({examined:?}, 'a'))"),
+    );
+    let shim = format!("#!/bin/sh\necho $$ >>{located:?}\nexec {python:?} \"$@\"\n");
+    fs::write(place.path().join("shim.txt"), shim).unwrap();
+    let server = ModelServer::start(|_| ScriptedResponse::text("```python\nprint(2)\n```"));
+    server.set_models(&["a", "b"]);
+    fs::write(place.path().join("two.toml"), "model = ['a', 'b']").unwrap();
+
+    let ran = place.shell(&format!(
+        "install -D shim.txt shims/python3 && PATH=\"$PWD/shims:$PATH\" \
+         coordinator run --config two.toml --base-url {} --method direct --limit 1",
+        server.url()
+    ));
+
+    assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+    assert_eq!(grep(&ran.stdout, &["✅ Pass@1"]), 2, "{}", ran.stdout);
+    for log in [located, examined] {
+        let starts = fs::read_to_string(&log).unwrap();
+        let processes: BTreeSet<&str> = starts.lines().collect();
+        assert_eq!(processes.len(), 1, "{}", log.display());
+    }
+}
+
 #[test]
 fn slow_worker_start_is_not_a_warning() {
     let place = TestDir::new();
-    let (log, python) = (place.path().join("stderr"), place.path().join("python"));
+    let log = place.path().join("stderr");
     let note = "note: waiting for the evaluation worker to start";
-    // The worker examines the interpreter before it joins. This one holds the worker up until the note is printed.
-    let script = format!(
-        "#!/bin/sh\nwhile grep -qa with-parent /proc/$PPID/cmdline && ! grep -q '{note}' '{}'; do sleep 0.1; done\n\
-         exec python3 \"$@\"\n",
-        log.display()
-    );
-    fs::write(&python, script).unwrap();
-    fs::set_permissions(&python, fs::Permissions::from_mode(0o755)).unwrap();
+    // The worker starts once the interpreter is examined. This one holds it up until the note is printed.
+    let wait = format!("until grep -q '{note}' '{}'; do sleep 0.1; done", log.display());
+    let python = python_with_hook(&place, &format!("os.system({wait:?})"));
     let mut command = place.command(&coordinator());
     command.args(["run", "--model", "reference", "--limit", "1", "--python"]);
     command.arg(&python).stdout(Stdio::null());

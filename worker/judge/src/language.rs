@@ -10,13 +10,18 @@ mod python;
 mod toolchain;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use roundhouse_proto::diagnostic::{Diagnose, Diagnostic};
 use roundhouse_proto::{Harness, Language, StartMode};
 use roundhouse_sandbox::{ForkServer, NetworkAccess, ProcessStart};
+use serde::{Deserialize, Serialize};
 
 pub(crate) use python::checkers;
 use python::drivers;
+use python::examination::Examination;
+pub use python::examination::HANDOVER_VARIABLE;
 pub(crate) use python::separate::TaskSide;
 pub(crate) use python::servers::{DRIVER as DRIVER_SERVER, FAST as FAST_SERVER, NATURAL as NATURAL_SERVER};
 pub use python::{
@@ -39,7 +44,7 @@ pub fn is_reserved_name(language: Language, name: &str) -> bool {
 }
 
 /// A working Python interpreter with a supported version.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct PythonInstallation {
     /// Name and full version, such as `CPython 3.11.7`.
     pub name: String,
@@ -47,6 +52,9 @@ pub struct PythonInstallation {
     pub executable: PathBuf,
     /// The directories of its installed packages, in the order in which they are searched.
     package_dirs: Vec<PathBuf>,
+    /// The clones of an installation share this.
+    #[serde(skip)]
+    last_examination: Arc<Mutex<Option<Examination>>>,
 }
 
 /// A Python interpreter that has reported its version and paths.

@@ -527,12 +527,15 @@ async fn flush_outbox(outbox: &Outbox, data_dir: &DataDir, console: StderrSharin
 #[cfg(feature = "judge")]
 fn start_judging(args: &JoinArgs, slots: u32) -> anyhow::Result<Result<JudgingResources, ExitCode>> {
     use roundhouse_judge::isolation::EXIT_REFUSED;
-    use roundhouse_judge::language::{PythonInstallation, Toolchain};
+    use roundhouse_judge::language::{HANDOVER_VARIABLE, PythonInstallation, Toolchain};
     use roundhouse_judge::{SandboxPool, sandboxes_for};
 
     use crate::slots::{PackageCheck, WorkerLifetime};
 
-    let python = PythonInstallation::find(args.python.as_deref())?;
+    let python = match std::env::var(HANDOVER_VARIABLE) {
+        Ok(handover) if args.with_parent => PythonInstallation::from_handover(&handover)?,
+        Ok(_) | Err(_) => PythonInstallation::find(args.python.as_deref())?,
+    };
     let interpreter = python.examine()?.with_network(args.isolation.flags().network());
     let lifetime = if args.with_parent {
         WorkerLifetime::OneCommand

@@ -3,6 +3,7 @@
 mod bytecode;
 pub(crate) mod checkers;
 pub(crate) mod drivers;
+pub(super) mod examination;
 mod installed;
 mod package_cache;
 pub(crate) mod separate;
@@ -14,11 +15,12 @@ use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::sync::Arc;
 use std::time::Duration;
 
 use roundhouse_sandbox::NetworkAccess;
-use serde::Deserialize;
 
+use examination::InterpreterInfo;
 pub use package_cache::PackageCache;
 pub use start::select_start_mode;
 
@@ -52,57 +54,6 @@ own = os.path.join(os.path.realpath(directory), name) if ".." in directory.split
 print(own if sys.prefix != getattr(sys, "base_prefix", sys.prefix) else os.path.realpath(sys.executable))
 for path in getattr(sys.modules.get("site"), "getsitepackages", list)():
     print("packages " + path)
-"#;
-
-/// A script that prints the interpreter's paths. It also loads C extension modules to discover the shared libraries that
-/// they need.
-const EXAMINE: &str = r#"
-import json, os, sys, sysconfig
-from importlib.util import find_spec
-names = ["_bz2", "_ctypes", "_decimal", "_hashlib", "_lzma", "_sqlite3", "_ssl", "_uuid", "readline", "zlib", "numpy"]
-try:
-    # The import of numpy takes longer than all else. A wheel brings its libraries, except those that its core links.
-    numpy = os.path.dirname(find_spec("numpy").origin)
-    core = numpy + "/_core/_multiarray_umath" + sysconfig.get_config_var("EXT_SUFFIX")
-    if os.path.isdir(numpy + ".libs"):
-        __import__("_ctypes").dlopen(core)
-        names.remove("numpy")
-except Exception:
-    pass
-for name in names:
-    try:
-        __import__(name)
-    except Exception:
-        pass
-# An installation such as conda's has libraries of its own for any extension module. Loading one does not initialise it.
-for directory in sys.path:
-    if os.path.isdir(directory) and not directory.endswith("-packages"):
-        for name in os.listdir(directory):
-            if name.endswith(".so"):
-                try:
-                    __import__("ctypes").CDLL(os.path.join(directory, name))
-                except Exception:
-                    pass
-mapped = set()
-with open("/proc/self/maps") as maps:
-    for line in maps:
-        fields = line.rstrip("\n").split(None, 5)
-        if len(fields) == 6 and fields[5].startswith("/"):
-            mapped.add(fields[5])
-links, link = [], os.path.abspath(sys.executable)
-while len(links) < 40 and os.path.islink(link):
-    links.append(link)
-    link = os.path.normpath(os.path.join(os.path.dirname(link), os.readlink(link)))
-print(json.dumps({
-    "executables": links + [link, os.path.realpath(link)],
-    "prefixes": [sys.prefix, sys.exec_prefix, sys.base_prefix, sys.base_exec_prefix],
-    "modules": [sysconfig.get_paths()[name] for name in ("stdlib", "platstdlib")],
-    "packages": [sysconfig.get_paths()[name] for name in ("purelib", "platlib")] + [
-        path for path in sys.path if os.path.basename(path) in ("site-packages", "dist-packages")
-    ],
-    "mapped": sorted(mapped),
-    "time_zones": (sysconfig.get_config_var("TZPATH") or "").split(os.pathsep),
-}))
 "#;
 
 /// A script that compiles the program as the interpreter would, without running it.
@@ -182,18 +133,6 @@ pub enum ModuleAbsence {
     Hidden,
 }
 
-#[derive(Debug, Deserialize)]
-struct InterpreterInfo {
-    executables: Vec<PathBuf>,
-    prefixes: Vec<PathBuf>,
-    modules: Vec<PathBuf>,
-    packages: Vec<PathBuf>,
-    mapped: Vec<PathBuf>,
-    /// The directories in which `zoneinfo` looks.
-    #[serde(default)]
-    time_zones: Vec<PathBuf>,
-}
-
 impl PythonInstallation {
     /// Locates the interpreter `wanted`, which is a path or a command on the PATH. The default is `python3`. If
     /// `wanted` is a version manager's shim, it is run once to find the real executable, which is used from then on.
@@ -231,6 +170,7 @@ impl PythonInstallation {
             name,
             executable,
             package_dirs,
+            last_examination: Arc::default(),
         })
     }
 
@@ -274,9 +214,7 @@ impl PythonInstallation {
     /// See [`InterpreterError`].
     pub fn examine_without_servers(&self) -> Result<Interpreter, InterpreterError> {
         let Self { name, executable, .. } = self.clone();
-        let text = query(&mut question(&executable, EXAMINE), &executable)?;
-        let answer: InterpreterInfo = serde_json::from_str(&text)
-            .map_err(|error| unusable(&executable, &format!("{error}: {text}")))?;
+        let answer = self.info()?;
 
         let argument = executable
             .to_str()

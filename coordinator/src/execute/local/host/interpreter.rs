@@ -30,8 +30,9 @@ static INTERPRETERS: Mutex<BTreeMap<Option<PathBuf>, PythonInstallation>> = Mute
 static TOOLCHAINS: Mutex<BTreeMap<Language, Arc<Toolchain>>> = Mutex::new(BTreeMap::new());
 
 /// The Python 3 interpreter of a run.
+#[derive(Default)]
 pub(crate) struct RunPython {
-    /// The path that the workers get, unless they take the interpreter on the PATH.
+    /// The path that has selected it, unless it is the interpreter on the PATH.
     pub(crate) path: Option<PathBuf>,
     /// `None` if this machine runs no programs.
     pub(crate) installation: Option<PythonInstallation>,

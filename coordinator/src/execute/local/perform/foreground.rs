@@ -45,6 +45,7 @@ use crate::console::messages::{kept, retry_hint, state_text, stuck_hint};
 use crate::console::run_printer::{RunCapacity, RunPrinter};
 use crate::console::signals::ShutdownSignals;
 use crate::console::{self, ProgressCounts, RunConsole, messages};
+use crate::execute::local::host::interpreter::RunPython;
 use crate::execute::local::host::{deferred, observed};
 use crate::execute::local::model::served;
 use crate::execute::local::run::LocalRun;
@@ -93,8 +94,7 @@ pub(super) struct ForegroundRun<'a, W: Write> {
 pub(super) struct WorkerSetup {
     /// The stages that are left to this command.
     pub(super) stages: Stages,
-    /// The interpreter, unless it is the one on the PATH.
-    pub(super) python: Option<PathBuf>,
+    pub(super) python: RunPython,
     pub(super) method: Option<InstalledMethod>,
     pub(super) servers: ModelServers,
 }
@@ -194,7 +194,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
         }
 
         let mut resume = resume_command(run, setup.stages, run_dir.path(), &setup.servers);
-        if let Some(python) = &setup.python
+        if let Some(python) = &setup.python.path
             && run.part.is_none()
         {
             resume += &format!(" --python {}", shell_path(python));
@@ -363,7 +363,7 @@ impl<'a, W: Write> ForegroundRun<'a, W> {
             evaluation_slots: if judges { capacity.evaluation_slots } else { 0 },
             core_locks: self.run.core_locks().map(Path::to_owned),
             languages: languages_of(&self.spec),
-            python: self.setup.python.clone(),
+            python: self.setup.python.installation.clone(),
             isolation: IsolationFlags {
                 programs_are_ours,
                 ..self.run.isolation()

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use roundhouse_judge::isolation::{EXIT_REFUSED, IsolationFlags, refusal};
+use roundhouse_judge::language::{HANDOVER_VARIABLE, PythonInstallation};
 use roundhouse_proto::{ApiFormat, Language, Role};
 use roundhouse_runtime::endpoint::{HEADERS_VARIABLE_ENDING, KeySource, ModelServer};
 use roundhouse_worker::external::{InstalledMethod, WITHHELD_VARIABLE};
@@ -44,8 +45,8 @@ pub(super) struct LocalWorkers {
     pub(super) core_locks: Option<PathBuf>,
     /// The languages of the programs and of the checker.
     pub(super) languages: Vec<Language>,
-    /// The Python 3 interpreter for the programs.
-    pub(super) python: Option<PathBuf>,
+    /// The Python 3 interpreter for the programs, unless this machine runs none.
+    pub(super) python: Option<PythonInstallation>,
     /// Which weaker forms of sandbox isolation the user accepts.
     pub(super) isolation: IsolationFlags,
     /// The model servers. If there are none, the generation worker calls no model and receives no API key.
@@ -86,7 +87,10 @@ impl LocalWorkers {
 
         loop {
             let started = Instant::now();
-            let mut child = self.start(role).with_context(failed)?;
+            let mut child = tokio::select! {
+                child = self.start(role) => child.with_context(failed)?,
+                () = stop_requested(&mut stop) => return Ok(()),
+            };
             // The worker exits when this pipe closes, which also happens if this process is killed.
             let parent_pipe = child.stdin.take();
 
@@ -120,13 +124,20 @@ impl LocalWorkers {
         }
     }
 
-    fn start(&self, role: Role) -> std::io::Result<Child> {
+    async fn start(&self, role: Role) -> anyhow::Result<Child> {
         let variables = std::env::vars_os().map(|(name, _)| name);
         let mut command = self.command(role, std::env::current_exe()?, variables);
         if let Some(pipe) = &self.stderr {
             command.stderr(pipe.try_clone()?);
         }
-        command.spawn()
+
+        if role == Role::Eval
+            && let Some(python) = self.python.clone()
+        {
+            let handover = tokio::task::spawn_blocking(move || python.to_handover()).await??;
+            command.env(HANDOVER_VARIABLE, handover);
+        }
+        Ok(command.spawn()?)
     }
 
     /// Builds the command that starts a worker. `variables` lists the names of the environment variables that the
@@ -165,9 +176,6 @@ impl LocalWorkers {
             command.process_group(0);
         }
 
-        if let Some(python) = &self.python {
-            command.arg("--python").arg(python);
-        }
         if let Some(directory) = &self.core_locks {
             command.arg("--core-locks").arg(directory);
         }

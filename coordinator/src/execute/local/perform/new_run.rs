@@ -186,7 +186,7 @@ pub(super) async fn start(run: LocalRun<'_>) -> anyhow::Result<RunExit> {
 
     let setup = WorkerSetup {
         stages: new.remaining_stages(&spec),
-        python: python.path,
+        python,
         method: options.method.file().cloned(),
         servers: new.servers,
     };

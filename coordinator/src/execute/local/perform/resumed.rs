@@ -373,8 +373,8 @@ impl ResumedRun<'_> {
         Ok(())
     }
 
-    /// Checks that this machine judges as the run began to. Returns the Python to name to the workers, if any.
-    async fn check_host(&self, servers: &ModelServers) -> anyhow::Result<Option<PathBuf>> {
+    /// Checks that this machine judges as the run began to. Returns the workers' Python.
+    async fn check_host(&self, servers: &ModelServers) -> anyhow::Result<interpreter::RunPython> {
         let spec = &self.spec;
         let local = spec.data_set.benchmark.environment.clone().unwrap_or_default();
         if local.loopback != self.run.machine().host.allow_loopback {
@@ -391,7 +391,7 @@ impl ResumedRun<'_> {
 
         let python = interpreter::choose(self.run, self.stages, &spec.session, local.id.as_deref())?;
         let Some(installation) = &python.installation else {
-            return Ok(python.path);
+            return Ok(python);
         };
 
         let toolchain = interpreter::toolchain(spec.session.language)?;
@@ -411,7 +411,7 @@ impl ResumedRun<'_> {
         {
             proof::prove(self.run, installation, &languages, servers, Some(&self.data_dir)).await?;
         }
-        Ok(python.path)
+        Ok(python)
     }
 
     /// Checks that the remaining samples would come from the files with which the run began.

@@ -142,6 +142,7 @@ mod tests {
             name: "CPython 3.12.1".to_owned(),
             executable: home.path().join("bin/python"),
             package_dirs: vec![home.path().join("site")],
+            last_examination: Default::default(),
         };
 
         write("site/numpy/__init__.py", "");

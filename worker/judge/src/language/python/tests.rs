@@ -201,7 +201,7 @@ fn only_cpython_has_fork_servers() {
     let directory = tempfile::tempdir().unwrap();
     let text = r#"#!/bin/sh
         case "$2" in
-        *json*) echo '{"executables": [], "prefixes": [], "modules": [], "packages": [], "mapped": []}' ;;
+        *sysconfig*) printf '\0executable %s\0' "$0" ;;
         *) printf '%s\n' PyPy 3.10.14 "$0" ;;
         esac"#;
     let other = resolve(&script(directory.path(), "pypy3", text)).unwrap();

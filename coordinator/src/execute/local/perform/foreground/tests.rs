@@ -56,7 +56,7 @@ fn paused_run_is_reported_as_unfinished() {
     let spec = Arc::clone(&run.spec);
     let setup = WorkerSetup {
         stages: Stages::Both,
-        python: None,
+        python: RunPython::default(),
         method: None,
         servers: ModelServers::default(),
     };
