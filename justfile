@@ -6,9 +6,9 @@ gate:
 quick:
     bash .ci/quick
 
-# Runs the slow tier of tests, which `cargo test` leaves out.
-slow:
-    bash .ci/slow
+# Runs every variant of the tests of some modules, or of all.
+sweep *modules:
+    bash .ci/sweep {{modules}}
 
 # Checks the links in the API docs, which needs a separate compile pass.
 lint:
@@ -17,6 +17,7 @@ lint:
 # Regenerates the wire code after a change to proto/schema.
 wire:
     cargo run -p roundhouse-generator --features codegen
+    bash .ci/check-wire
 
 # Builds portable Linux binaries for this architecture in dist/.
 dist:

@@ -17,48 +17,6 @@ const COMPARISON: &str =
 const RIGHT: &str = "print(2 * int(input()))";
 
 #[test]
-#[ignore = "slow tier"]
-fn overnight_win_names_the_missing_library() {
-    if !has_sandbox() {
-        return;
-    }
-    let server = repairing("import absent_library");
-    let fleet = concluded(&server);
-
-    for command in ["status", "fetch"] {
-        let shown = fleet.client(&[command, "paper"]).stdout;
-        assert_has(
-            &shown,
-            "is exploratory, because missing libraries could explain the difference.",
-        );
-        assert_has(&shown, "No module named 'absent_library'");
-    }
-
-    let row_without_baseline = format!("coordinator compare --table {}", outputs::run_dirs(&fleet).method);
-    let table = fleet.place.shell(&row_without_baseline).stdout;
-    assert_has(&table, "The baseline: 48 of 48 samples failed before");
-    assert!(!table.contains("confirmed with fresh samples"), "{table}");
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn split_thinking_is_no_plain_win() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let cut_off = || ScriptedResponse::Reply(Reply::text(format!("Hm {}", serial())).with_finish("length"));
-    let conclusion = compare_placebo(&with_problems(), || program(RIGHT), cut_off);
-
-    assert_has(
-        &conclusion,
-        "is exploratory, because cut-off answers could explain the difference.",
-    );
-    assert_has(&conclusion, "To settle this, give both sides more room");
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn empty_or_refused_answers_give_no_plain_win() {
     if !has_sandbox() {
         return;
@@ -76,38 +34,6 @@ fn empty_or_refused_answers_give_no_plain_win() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn import_in_a_thread_puts_a_loss_in_doubt() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let place = with_problems();
-    let threaded = || {
-        program(
-            "import threading\ndef main():\n    import absent_library\nthreading.Thread(target=main).start()",
-        )
-    };
-    let conclusion = compare_placebo(&place, threaded, || program(RIGHT));
-    assert_has(
-        &conclusion,
-        "is in doubt, because missing libraries could explain",
-    );
-    assert_has(&conclusion, "8 of 8 samples failed to import a library");
-
-    let table = |format: &str| {
-        place
-            .shell(&format!(
-                "coordinator compare --table baseline_outputs --format {format}"
-            ))
-            .stdout
-    };
-    assert_has(&table("text"), "worse, in doubt");
-    assert_has(&table("csv").replace('\r', ""), ",missing_libraries\n");
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn redrawn_answers_are_a_caveat() {
     if !has_sandbox() {
         return;
@@ -180,7 +106,6 @@ fn break_before_any_answer_would_end_is_no_caveat() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn comparison_warns_of_redrawn_answers_once() {
     if !has_sandbox() {
         return;
@@ -193,52 +118,6 @@ fn comparison_warns_of_redrawn_answers_once() {
 
     let output = ran.stdout + &ran.stderr;
     assert_eq!(output.matches("points too high").count(), 1, "{output}");
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn ablations_and_replaced_runs_stay_apart() {
-    if !has_sandbox() {
-        return;
-    }
-    let place = with_problems();
-    fs::write(
-        place.path().join("mine.py"),
-        "def solve(problem, style):\n    return problem.ask(style)\n",
-    )
-    .unwrap();
-    let server = ModelServer::start(|_| program(RIGHT));
-    for flags in ["style=terse", "style=terse --new", "style=wordy"] {
-        run(
-            &place,
-            &server,
-            &format!(
-                "--problems p.jsonl --model m --limit 1 --name e --method mine.py:solve --method-arg {flags}"
-            ),
-        );
-    }
-
-    let loaded = python(&place, "
-import roundhouse_bench
-roundhouse_bench._runs._frame_of = list
-print(sorted((row['method_label'], row['replaced']) for row in roundhouse_bench.load_runs('baseline_outputs')))");
-    assert_eq!(
-        loaded.stdout.trim(),
-        "[('mine.py:solve, style=terse', False), ('mine.py:solve, style=terse', True), ('mine.py:solve, style=wordy', False)]",
-        "{loaded:#?}"
-    );
-    assert_has(&loaded.stderr, "new runs have replaced");
-
-    let exports = place.shell("for run in baseline_outputs/e/*/; do coordinator export $run --to csv; done");
-    assert_eq!(
-        exports.stdout.matches("\"mine.py:solve, style=wordy\"").count(),
-        1
-    );
-
-    let table =
-        place.shell("coordinator compare --table baseline_outputs --label 'mine.py:solve, style=terse=Ours'");
-    assert_has(&table.stdout, " Ours ");
-    assert_has(&table.stdout, " mine.py:solve, style=wordy ");
 }
 
 fn with_problems() -> TestDir {
@@ -342,4 +221,125 @@ fn python(place: &TestDir, script: &str) -> ProcessOutput {
         .env("PYTHONPATH", workspace().join("deploy/python"));
     command.env("ROUNDHOUSE_PROGRAMS", coordinator().parent().unwrap());
     ProcessOutput::of(command.output().unwrap())
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn overnight_win_names_the_missing_library() {
+        if !has_sandbox() {
+            return;
+        }
+        let server = repairing("import absent_library");
+        let fleet = concluded(&server);
+
+        for command in ["status", "fetch"] {
+            let shown = fleet.client(&[command, "paper"]).stdout;
+            assert_has(
+                &shown,
+                "is exploratory, because missing libraries could explain the difference.",
+            );
+            assert_has(&shown, "No module named 'absent_library'");
+        }
+
+        let row_without_baseline =
+            format!("coordinator compare --table {}", outputs::run_dirs(&fleet).method);
+        let table = fleet.place.shell(&row_without_baseline).stdout;
+        assert_has(&table, "The baseline: 48 of 48 samples failed before");
+        assert!(!table.contains("confirmed with fresh samples"), "{table}");
+    }
+
+    #[test]
+    fn split_thinking_is_no_plain_win() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let cut_off =
+            || ScriptedResponse::Reply(Reply::text(format!("Hm {}", serial())).with_finish("length"));
+        let conclusion = compare_placebo(&with_problems(), || program(RIGHT), cut_off);
+
+        assert_has(
+            &conclusion,
+            "is exploratory, because cut-off answers could explain the difference.",
+        );
+        assert_has(&conclusion, "To settle this, give both sides more room");
+    }
+
+    #[test]
+    fn import_in_a_thread_puts_a_loss_in_doubt() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let place = with_problems();
+        let threaded = || {
+            program(
+                "import threading\ndef main():\n    import absent_library\nthreading.Thread(target=main).start()",
+            )
+        };
+        let conclusion = compare_placebo(&place, threaded, || program(RIGHT));
+        assert_has(
+            &conclusion,
+            "is in doubt, because missing libraries could explain",
+        );
+        assert_has(&conclusion, "8 of 8 samples failed to import a library");
+
+        let table = |format: &str| {
+            place
+                .shell(&format!(
+                    "coordinator compare --table baseline_outputs --format {format}"
+                ))
+                .stdout
+        };
+        assert_has(&table("text"), "worse, in doubt");
+        assert_has(&table("csv").replace('\r', ""), ",missing_libraries\n");
+    }
+
+    #[test]
+    fn ablations_and_replaced_runs_stay_apart() {
+        if !has_sandbox() {
+            return;
+        }
+        let place = with_problems();
+        fs::write(
+            place.path().join("mine.py"),
+            "def solve(problem, style):\n    return problem.ask(style)\n",
+        )
+        .unwrap();
+        let server = ModelServer::start(|_| program(RIGHT));
+        for flags in ["style=terse", "style=terse --new", "style=wordy"] {
+            run(
+                &place,
+                &server,
+                &format!(
+                    "--problems p.jsonl --model m --limit 1 --name e --method mine.py:solve --method-arg {flags}"
+                ),
+            );
+        }
+
+        let loaded = python(&place, "
+import roundhouse_bench
+roundhouse_bench._runs._frame_of = list
+print(sorted((row['method_label'], row['replaced']) for row in roundhouse_bench.load_runs('baseline_outputs')))");
+        assert_eq!(
+            loaded.stdout.trim(),
+            "[('mine.py:solve, style=terse', False), ('mine.py:solve, style=terse', True), ('mine.py:solve, style=wordy', False)]",
+            "{loaded:#?}"
+        );
+        assert_has(&loaded.stderr, "new runs have replaced");
+
+        let exports =
+            place.shell("for run in baseline_outputs/e/*/; do coordinator export $run --to csv; done");
+        assert_eq!(
+            exports.stdout.matches("\"mine.py:solve, style=wordy\"").count(),
+            1
+        );
+
+        let table = place
+            .shell("coordinator compare --table baseline_outputs --label 'mine.py:solve, style=terse=Ours'");
+        assert_has(&table.stdout, " Ours ");
+        assert_has(&table.stdout, " mine.py:solve, style=wordy ");
+    }
 }

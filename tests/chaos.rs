@@ -34,7 +34,6 @@ const SEEDS_THOROUGH: u64 = 50;
 const COPIES: usize = 5;
 
 #[test]
-#[ignore = "slow tier"]
 fn calls_are_counted_once_despite_long_suspension() {
     let expected = ChaosCluster::new(2, None).undisturbed();
     // This seed uses short grace periods, so the suspended workers' jobs are reassigned long before the workers resume.
@@ -48,7 +47,6 @@ fn calls_are_counted_once_despite_long_suspension() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn random_faults_do_not_change_the_outcome() {
     let expected = ChaosCluster::new(COPIES, None).undisturbed();
     let seeds = match only_seed() {

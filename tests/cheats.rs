@@ -29,7 +29,6 @@ fn only_right_programs_pass() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn other_layouts_resist_cheats() {
     if has_sandbox() {
         assert_only_right_programs_pass(include_str!("cheats/hubplus.jsonl"));

@@ -6,8 +6,6 @@
 
 mod completions;
 mod fixtures;
-mod help;
-mod tips;
 mod version;
 
 use std::fmt::Write as _;
@@ -108,77 +106,5 @@ fn no_command_panics_or_leaves_files_behind() {
             case.display()
         );
         assert!(!text.contains("panicked"), "{} panics", case.display());
-    }
-}
-
-#[test]
-fn help_for_run_lists_flags_and_defaults() {
-    let place = TestDir::new();
-    let help = place.coordinator(&["run", "--help"]);
-    assert_eq!(help.code, Some(0));
-    // Collapse whitespace, because line wrapping depends on the terminal width.
-    let help = help.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-    for words in [
-        "--workers <N>",
-        "half the cores",
-        "--eval-workers <N>",
-        "4 × workers, at most 60",
-        "--parallel",
-        "--sequential",
-        "--staged",
-        "--output-dir <DIR>",
-        "[default: baseline_outputs]",
-        "--limit <N>",
-        "--ids <A,B>",
-        "--filter <TEXT>",
-        "--max-rounds <N>",
-        "[default: 2]",
-        "--temperature <T|none>",
-        "[default: the benchmark's, or 0]",
-        "--top-p <P|none>",
-        "[default: the benchmark's, or 0.95]",
-        "--max-tokens <N>",
-        "[default: 4096]",
-        "--tester <cases|public|public+cases|review>",
-        "[default: cases]",
-        "--preset <paper|seed>",
-        "--final <last|public>",
-        "[default: last]",
-        "--problem-names <position|source>",
-        "[default: position]",
-        "--tests <TIERS>",
-        "[default: all]",
-        "--comparator <RULE>",
-        "[default: the benchmark's, or strict for your own rows]",
-        "unordered-lines",
-        "checker:FILE",
-        "--zygote <fast|natural|fresh>",
-        "[default: fast]",
-        "--audit-rate <PERCENT>",
-        "[default: 1]",
-        "--no-cache",
-        "--time-limit <LIMIT>",
-        "[default: the benchmark's, or 10s]",
-        "--memory-limit <LIMIT>",
-        "[default: the benchmark's, or 1GiB]",
-        "--quarantine <FILE>",
-        "--resume <RUN_DIR>",
-        "--problems <PATH>...",
-        "--model <MODEL>",
-        "--model-for <SPEAKER=MODEL>",
-        "--method <METHOD>",
-        "[default: direct for most benchmarks, otherwise self-collaboration]",
-        "--lang <zh|en>",
-        "[default: zh]",
-        "--base-url <URL>",
-        "--endpoint <NAME[=URL]>",
-        "--api-key-file <[NAME=]FILE>",
-        "--no-stream",
-        "--record <FILE>",
-    ] {
-        assert!(
-            help.contains(words),
-            "`coordinator run --help` does not mention `{words}`:\n{help}"
-        );
     }
 }

@@ -7,7 +7,6 @@ use roundhouse_tests::skip::Need;
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, worker};
 
 #[test]
-#[ignore = "slow tier"]
 fn function_verdicts_match_plain_python() {
     if !has_sandbox() {
         return;

@@ -42,34 +42,40 @@ fn assert_changed_programs_pass(languages: &[(&str, &str)], count: usize, data: 
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn right_files_pass_multipl_e() {
+fn right_scripts_pass_multipl_e() {
     let scripts = [("js", "node"), ("php", "php"), ("sh", "bash")];
     assert_changed_programs_pass(&scripts, sample_or_whole(12, 200), None);
-    let compiled = [
-        ("cpp", "g++"),
-        ("cs", "mcs"),
-        ("go", "go"),
-        ("java", "javac"),
-        ("rs", "rustc"),
-        ("ts", "tsc"),
-    ];
-    assert_changed_programs_pass(&compiled, sample_or_whole(3, 50), None);
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn right_files_pass_humanevalpack() {
-    if let Some(shared) = shared() {
-        // Rust's programs need crates, which the first use downloads.
-        let languages = [
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn right_compiled_files_pass_multipl_e() {
+        let compiled = [
             ("cpp", "g++"),
+            ("cs", "mcs"),
             ("go", "go"),
             ("java", "javac"),
-            ("js", "node"),
-            ("rs", "cargo"),
+            ("rs", "rustc"),
+            ("ts", "tsc"),
         ];
-        let languages = &languages[..sample_or_whole(4, 5)];
-        assert_changed_programs_pass(languages, sample_or_whole(3, 164), Some(&shared));
+        assert_changed_programs_pass(&compiled, sample_or_whole(3, 50), None);
+    }
+
+    #[test]
+    fn right_files_pass_humanevalpack() {
+        if let Some(shared) = shared() {
+            // Rust's programs need crates, which the first use downloads.
+            let languages = [
+                ("cpp", "g++"),
+                ("go", "go"),
+                ("java", "javac"),
+                ("js", "node"),
+                ("rs", "cargo"),
+            ];
+            let languages = &languages[..sample_or_whole(4, 5)];
+            assert_changed_programs_pass(languages, sample_or_whole(3, 164), Some(&shared));
+        }
     }
 }

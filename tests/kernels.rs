@@ -57,7 +57,6 @@ fn bystander(host: &ImitatedHost, threads: u32) -> Child {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn right_programs_pass_on_every_host() {
     let has_node = has_program(Need::COMPILERS, "/usr/bin/node");
     let programs = Vec::from_iter(right_programs().filter(|case| has_node || case["language"] == "python3"));
@@ -113,7 +112,6 @@ fn process_limit_counts_only_the_programs_own_threads() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn threaded_programs_pass_beside_one_that_forks_without_end() {
     if !Need::OPT_IN.check(
         runs_in_test_machine(),
@@ -150,42 +148,45 @@ fn threaded_programs_pass_beside_one_that_forks_without_end() {
     }
 }
 
-/// HumanEvalPack publishes a right and a wrong program for each problem.
-#[test]
-#[ignore = "slow tier"]
-fn published_programs_get_their_verdicts_on_every_host() {
-    let Some(shared) = shared().filter(|_| has_program(Need::COMPILERS, "/usr/bin/node")) else {
-        return;
-    };
-    for language in ["python", "js"] {
-        let file = shared.join(format!("data/humanevalpack/{language}.jsonl.gz"));
-        let rows = String::from_utf8(Command::new("zcat").arg(file).output().unwrap().stdout).unwrap();
-        let count = sample_or_whole(1, 20);
-        for (index, host) in hosts(&[LINUX_4_18, ONLY_LANDLOCK, ONLY_FILTER]).enumerate() {
-            let rows = Vec::from_iter(rows.lines().skip(index * count).take(count));
-            let samples = rows.iter().flat_map(|row| {
-                let row: Value = serde_json::from_str(row).unwrap();
-                let sample = |key| json!({"task_id": row["task_id"], "completion": row[key]});
-                ["canonical_solution", "buggy_solution"].map(|key| format!("{}\n", sample(key)))
-            });
-            fs::write(
-                host.place.path().join("samples.jsonl"),
-                String::from_iter(samples),
-            )
-            .unwrap();
-            fs::write(host.place.path().join("problems.jsonl"), rows.join("\n")).unwrap();
-            let words = format!(
-                "evaluate --benchmark humanevalpack:{language} --problems problems.jsonl --samples samples.jsonl \
-                 --time-limit {}s",
-                10 * slowdown()
-            );
-            host.run(&coordinator(), &words);
-            let summary = roundhouse_tests::json(&host.place.run_dir().join("summary.json"));
-            assert_eq!(summary["summary"]["errors"], 0, "{host}: {summary:#}");
-            let results = summary["results"].as_array().unwrap().iter();
-            assert_eq!(results.len(), 2 * count);
-            for (result, is_right) in results.zip([true, false].repeat(count)) {
-                assert_eq!(result["passed"], is_right, "{host}: {result:#}");
+mod sweeps {
+    use super::*;
+
+    /// HumanEvalPack publishes a right and a wrong program for each problem.
+    #[test]
+    fn published_programs_get_their_verdicts_on_every_host() {
+        let Some(shared) = shared().filter(|_| has_program(Need::COMPILERS, "/usr/bin/node")) else {
+            return;
+        };
+        for language in ["python", "js"] {
+            let file = shared.join(format!("data/humanevalpack/{language}.jsonl.gz"));
+            let rows = String::from_utf8(Command::new("zcat").arg(file).output().unwrap().stdout).unwrap();
+            let count = sample_or_whole(1, 20);
+            for (index, host) in hosts(&[LINUX_4_18, ONLY_LANDLOCK, ONLY_FILTER]).enumerate() {
+                let rows = Vec::from_iter(rows.lines().skip(index * count).take(count));
+                let samples = rows.iter().flat_map(|row| {
+                    let row: Value = serde_json::from_str(row).unwrap();
+                    let sample = |key| json!({"task_id": row["task_id"], "completion": row[key]});
+                    ["canonical_solution", "buggy_solution"].map(|key| format!("{}\n", sample(key)))
+                });
+                fs::write(
+                    host.place.path().join("samples.jsonl"),
+                    String::from_iter(samples),
+                )
+                .unwrap();
+                fs::write(host.place.path().join("problems.jsonl"), rows.join("\n")).unwrap();
+                let words = format!(
+                    "evaluate --benchmark humanevalpack:{language} --problems problems.jsonl --samples samples.jsonl \
+                     --time-limit {}s",
+                    10 * slowdown()
+                );
+                host.run(&coordinator(), &words);
+                let summary = roundhouse_tests::json(&host.place.run_dir().join("summary.json"));
+                assert_eq!(summary["summary"]["errors"], 0, "{host}: {summary:#}");
+                let results = summary["results"].as_array().unwrap().iter();
+                assert_eq!(results.len(), 2 * count);
+                for (result, is_right) in results.zip([true, false].repeat(count)) {
+                    assert_eq!(result["passed"], is_right, "{host}: {result:#}");
+                }
             }
         }
     }

@@ -1,25 +1,8 @@
-//! Tests of the real executables and of the coordinator's core logic. The tests share one binary, so that linking
-//! happens once and all tests run in parallel.
+//! The first tier, which `cargo test` runs: the basic uses of the real executables, the simulator, and the rules for the source
+//! tree. The tests share one binary, so that linking happens once and all tests run in parallel.
 #![expect(clippy::unwrap_used, reason = "a panic is the failure of a test")]
 
-mod caveats;
-mod chaos;
-mod cheats;
+mod basics;
 mod cli;
-mod cluster;
-mod deploy;
-mod differential;
-mod experiments;
-mod fitting;
-mod hosts;
-mod journey;
-mod kernels;
-mod python_package;
-mod real_data;
-mod real_model;
-mod recovery;
-mod runs;
 mod simulation;
-mod stored;
-mod stories;
 mod tidy;

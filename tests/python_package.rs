@@ -9,7 +9,6 @@ use roundhouse_tests::skip::Need;
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, host, shared, workspace};
 
 #[test]
-#[ignore = "slow tier"]
 fn judge_and_rewards_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
         pytest(
@@ -26,19 +25,6 @@ fn judge_and_rewards_pass_pytest() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn training_sets_pass_pytest() {
-    if let Some(python) = python_with(&["pytest"]) {
-        pytest(
-            &python,
-            &["test_strict.py", "test_pytest_form.py", "test_filter.py"],
-            &[],
-        );
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn several_hosts_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
         pytest(&python, &["test_hosts.py"], &[]);
@@ -46,7 +32,6 @@ fn several_hosts_pass_pytest() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn processes_and_failures_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
         pytest(&python, &["test_processes.py", "test_failures.py"], &[]);
@@ -54,7 +39,6 @@ fn processes_and_failures_pass_pytest() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn loaded_runs_pass_pytest() {
     if let Some(python) = python_with(&["pytest", "pandas"]) {
         pytest(
@@ -66,7 +50,6 @@ fn loaded_runs_pass_pytest() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn benchmarks_and_code_eval_pass_pytest() {
     if let Some(python) = python_with(&["pytest"]) {
         pytest(&python, &["test_benchmark.py", "test_code_eval.py"], &[]);
@@ -74,7 +57,6 @@ fn benchmarks_and_code_eval_pass_pytest() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn inspect_task_passes_pytest() {
     if let Some(inspect) = python_with_inspect()
         && let Some(python) = python_with(&["pytest"])
@@ -84,26 +66,6 @@ fn inspect_task_passes_pytest() {
             &["test_inspect.py"],
             &[("ROUNDHOUSE_INSPECT".into(), inspect)],
         );
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn published_verdicts_pass_pytest() {
-    if let Some(shared) = shared()
-        && let Some(python) = python_with(&["pytest"])
-    {
-        let variables = [("ROUNDHOUSE_SHARED".into(), shared.into())];
-        pytest(&python, &["test_published.py"], &variables);
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn documented_verifiers_environment_passes_pytest() {
-    let what = "Python with the packages of tests/requirements-verifiers.txt";
-    if let Some(python) = Need::VERIFIERS.variable("ROUNDHOUSE_VERIFIERS", what) {
-        pytest(&python, &["test_verifiers.py"], &[]);
     }
 }
 
@@ -162,4 +124,37 @@ fn pytest_command(place: &TestDir, python: &OsStr) -> Command {
     command.args(["-m", "pytest", "--basetemp", "pytest"]);
     command.env("ROUNDHOUSE_PROGRAMS", coordinator().parent().unwrap());
     command
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn published_verdicts_pass_pytest() {
+        if let Some(shared) = shared()
+            && let Some(python) = python_with(&["pytest"])
+        {
+            let variables = [("ROUNDHOUSE_SHARED".into(), shared.into())];
+            pytest(&python, &["test_published.py"], &variables);
+        }
+    }
+
+    #[test]
+    fn training_sets_pass_pytest() {
+        if let Some(python) = python_with(&["pytest"]) {
+            pytest(
+                &python,
+                &["test_strict.py", "test_pytest_form.py", "test_filter.py"],
+                &[],
+            );
+        }
+    }
+
+    #[test]
+    fn documented_verifiers_environment_passes_pytest() {
+        let what = "Python with the packages of tests/requirements-verifiers.txt";
+        if let Some(python) = Need::VERIFIERS.variable("ROUNDHOUSE_VERIFIERS", what) {
+            pytest(&python, &["test_verifiers.py"], &[]);
+        }
+    }
 }

@@ -56,7 +56,7 @@ fn play_or_report(seed: u64, trace: &Trace) -> [usize; 4] {
             eprintln!("{}", trace.text());
             eprintln!("the world of seed {seed} went wrong");
             eprintln!(
-                "hint: `{SEED}={seed} cargo test -p roundhouse-tests every_interleaving -- --ignored` shows what happened"
+                "hint: `{SEED}={seed} cargo test -p roundhouse-tests every_interleaving` shows what happened"
             );
             resume_unwind(cause);
         }
@@ -74,7 +74,6 @@ fn plus(a: [usize; 4], b: [usize; 4]) -> [usize; 4] {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn guarantees_hold_under_every_interleaving() {
     if let Some(seed) = only_seed() {
         play_or_report(seed, &Trace::enabled());
@@ -158,7 +157,6 @@ fn run_survives_any_restart_without_grace_period() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn disconnect_at_any_message_loses_no_calls() {
     let messages_n = undisturbed(true, false, |_| {}).messages_n();
     assert!(messages_n >= 300, "there are only {messages_n} messages");

@@ -6,6 +6,15 @@ on:
     branches: ["**"]
   pull_request:
   workflow_call:
+    inputs:
+      script:
+        description: The script in .ci that runs instead of the gate
+        type: string
+        default: run
+      minutes:
+        description: Its time limit
+        type: number
+        default: 60
 
 permissions:
   contents: read
@@ -13,7 +22,7 @@ permissions:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 100
+    timeout-minutes: ${{ inputs.minutes || 60 }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -47,12 +56,14 @@ jobs:
       - name: Let other users reach the checkout
         run: chmod o+x "$HOME"
       # As root, the gate installs its prerequisites, and also tests as an ordinary user.
-      - name: Run the gate
+      - name: Run the tests
+        env:
+          SCRIPT: ${{ inputs.script || 'run' }}
         run: |
           # pip uses a cache only if it belongs to the same user.
           mkdir -p ~/.cache/pip
           sudo chown -R root ~/.cache/pip
           sudo env CI=true "PATH=$PATH" "RUSTUP_HOME=$(rustup show home)" "CARGO_HOME=$HOME/.cargo" \
-            "PIP_CACHE_DIR=$HOME/.cache/pip" "UV_CACHE_DIR=$HOME/.cache/pip/uv" bash .ci/run --without shared-data
+            "PIP_CACHE_DIR=$HOME/.cache/pip" "UV_CACHE_DIR=$HOME/.cache/pip/uv" bash ".ci/$SCRIPT" --without shared-data
       - name: Return the caches to the user who saves them
         run: sudo chown -R "$USER" ~/.cargo ~/.cache/pip target

@@ -15,6 +15,9 @@ jobs:
   gate:
     uses: ./.github/workflows/gate.yml
 
+  sweeps:
+    uses: ./.github/workflows/sweeps.yml
+
   build:
     strategy:
       matrix:
@@ -47,7 +50,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: [gate, build]
+    needs: [gate, sweeps, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release

@@ -3,6 +3,8 @@
 mod groups;
 #[cfg(all(test, feature = "local"))]
 mod reference;
+#[cfg(all(test, feature = "local"))]
+mod tests;
 
 use std::process::ExitCode;
 

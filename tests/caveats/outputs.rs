@@ -3,7 +3,9 @@
 //! A fleet concludes one ordinary comparison. Its files then lose their lists, as if an older release had written them,
 //! and get the records of one kind at a time.
 
+use std::collections::HashSet;
 use std::fs;
+use std::mem::discriminant;
 use std::path::{Path, PathBuf};
 use std::process::Child;
 
@@ -11,6 +13,7 @@ use roundhouse_results::model::caveat::CaveatKind;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::host::has_sandbox;
 use roundhouse_tests::monitoring::page;
+use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::terminal::on_terminal;
 use roundhouse_tests::{assert_has, coordinator, json, wait_until, workspace};
 use serde_json::{Value, json};
@@ -33,7 +36,6 @@ struct Outputs {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn every_output_has_every_caveat() {
     if !has_sandbox() {
         return;
@@ -43,6 +45,7 @@ fn every_output_has_every_caveat() {
     let ordinary = outputs.records_without_lists();
     let manual = fs::read_to_string(workspace().join("docs/reference/caveats.md")).unwrap();
 
+    let mut crossed = HashSet::new();
     for &kind in CaveatKind::VARIANTS {
         let mut records = ordinary.clone();
         let expected = records.cause(kind);
@@ -50,6 +53,14 @@ fn every_output_has_every_caveat() {
 
         let name: &str = kind.into();
         assert_has(&manual, &format!("| `{name}` |"));
+
+        // The sample crosses one kind of each sort with every output, and looks for the others only in a table.
+        let is_first_of_its_sort = crossed.insert(discriminant(&expected));
+        if !sample_or_whole(is_first_of_its_sort, true) {
+            outputs.check_one_table(&expected);
+            continue;
+        }
+
         match expected {
             Expected::Run(words) => {
                 outputs.check_run(name, words);
@@ -96,6 +107,20 @@ impl Outputs {
         wait_until("the address is printed", || url().ends_with('\n'));
         outputs.viewer_address = url().split('/').nth(2).unwrap().trim().to_owned();
         outputs
+    }
+
+    fn check_one_table(&self, expected: &Expected) {
+        let RunDirs { method, baseline } = &self.dirs;
+        let (runs, words) = match expected {
+            Expected::Run(words) | Expected::SavedConclusion(words) => (method.clone(), words),
+            Expected::Pair(words) | Expected::Comparison(words) => (format!("{baseline} {method}"), words),
+        };
+
+        let table = self
+            .fleet
+            .place
+            .shell(&format!("coordinator compare --table {runs}"));
+        assert_has(&table.stdout, words);
     }
 
     fn check_run(&self, name: &str, words: &str) {

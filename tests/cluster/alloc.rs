@@ -157,7 +157,6 @@ fn ids(output: &str, begin: &str) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn run_survives_killed_allocation() {
     let expected = undisturbed();
     let fleet = Fleet::start_with(&["--grace-eval", "1"]);
@@ -231,31 +230,34 @@ fn rejected_submission_reports_sbatch_error() {
     assert!(ran.stderr.contains(expected), "{}", ran.stderr);
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn check_of_the_model_starts_a_worker() {
-    let mut lab = Lab::start();
-    let slurm = FakeSlurm::new(&lab.fleet.place);
-    let worker_flags = lab.install("shared", "quickly");
-    let flags = [
-        "--role",
-        "gen",
-        "--max-workers",
-        "1",
-        "--idle-timeout",
-        "2s",
-        "--worker-flags",
-        &worker_flags,
-    ];
-    let _allocator = slurm.start(&lab.fleet, "gen", &flags);
+mod sweeps {
+    use super::*;
 
-    let comparison = "--method shared/mine.py:solve --limit 1 --against-sampling --baseline-samples 2";
-    lab.expect(comparison, "scores 0.0 %", "bbccpw");
-    wait_until("the idle worker has left", || {
-        slurm.states().iter().all(|state| state != "RUNNING")
-    });
+    #[test]
+    fn check_of_the_model_starts_a_worker() {
+        let mut lab = Lab::start();
+        let slurm = FakeSlurm::new(&lab.fleet.place);
+        let worker_flags = lab.install("shared", "quickly");
+        let flags = [
+            "--role",
+            "gen",
+            "--max-workers",
+            "1",
+            "--idle-timeout",
+            "2s",
+            "--worker-flags",
+            &worker_flags,
+        ];
+        let _allocator = slurm.start(&lab.fleet, "gen", &flags);
 
-    lab.install("shared", "carefully");
-    lab.expect(comparison, "the score is not that of your copy", "");
-    lab.expect(&format!("{comparison} --new"), "scores 100.0 %", "cpw");
+        let comparison = "--method shared/mine.py:solve --limit 1 --against-sampling --baseline-samples 2";
+        lab.expect(comparison, "scores 0.0 %", "bbccpw");
+        wait_until("the idle worker has left", || {
+            slurm.states().iter().all(|state| state != "RUNNING")
+        });
+
+        lab.install("shared", "carefully");
+        lab.expect(comparison, "the score is not that of your copy", "");
+        lab.expect(&format!("{comparison} --new"), "scores 100.0 %", "cpw");
+    }
 }

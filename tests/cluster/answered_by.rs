@@ -100,7 +100,6 @@ fn fleet_sees_through_an_echo_of_the_requested_name() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn cached_answers_belong_to_their_weights() {
     let (place, server) = (place(), server_with(&[]));
     for (root, flags, is_reused) in [
@@ -159,26 +158,6 @@ fn versions_in_answers_are_scored_apart() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn cached_answers_belong_to_their_version() {
-    let place = place();
-    let server = server_with(&[]);
-
-    for (version, is_reused) in [("", false), ("default", true), ("2", false), ("2", true)] {
-        let entry = json!({"id": "m", "owned_by": "sglang", "model_path": "out", "weight_version": version});
-        server.set_model_entries(&[entry]);
-
-        let ran = run(&place, &server, "--model m --answers kept");
-        assert_eq!(
-            ran.stdout.contains("Reused answers"),
-            is_reused,
-            "{version}: {ran:?}"
-        );
-    }
-    assert_eq!(answering(&place, "weight_version"), ["2"]);
-}
-
-#[test]
 fn replicas_with_other_weights_are_scored_apart() {
     let old = ModelServer::in_sequence([ScriptedResponse::text(WRONG)]);
     old.set_model_entries(&[vllm("m", "step-100")]);
@@ -227,20 +206,44 @@ fn table_marks_two_rows_of_one_model() {
     assert!(!table.contains("step-200"), "{table}");
 }
 
-#[test]
-fn adapter_at_sglang_is_measured() {
-    let server = ModelServer::start(|request| {
-        ScriptedResponse::text(if request.model() == "base:m" { RIGHT } else { WRONG })
-    });
-    server.set_model_entries(&[
-        json!({"id": "base", "owned_by": "sglang", "root": "base"}),
-        json!({"id": "m", "owned_by": "sglang", "root": "step-500", "parent": "base"}),
-    ]);
-    let place = place();
-    for (n, name) in ["m", "base:m"].into_iter().enumerate() {
-        let ran = run(&place, &server, &format!("--model {name} --output-dir {n}"));
-        assert_has(&ran.stdout, "Answered by: base:m (base + step-500)");
-        let summary = json(&only_run(&place.path().join(n.to_string())).join("summary.json"));
-        assert_eq!(summary["summary"]["passed"], 1);
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn cached_answers_belong_to_their_version() {
+        let place = place();
+        let server = server_with(&[]);
+
+        for (version, is_reused) in [("", false), ("default", true), ("2", false), ("2", true)] {
+            let entry =
+                json!({"id": "m", "owned_by": "sglang", "model_path": "out", "weight_version": version});
+            server.set_model_entries(&[entry]);
+
+            let ran = run(&place, &server, "--model m --answers kept");
+            assert_eq!(
+                ran.stdout.contains("Reused answers"),
+                is_reused,
+                "{version}: {ran:?}"
+            );
+        }
+        assert_eq!(answering(&place, "weight_version"), ["2"]);
+    }
+
+    #[test]
+    fn adapter_at_sglang_is_measured() {
+        let server = ModelServer::start(|request| {
+            ScriptedResponse::text(if request.model() == "base:m" { RIGHT } else { WRONG })
+        });
+        server.set_model_entries(&[
+            json!({"id": "base", "owned_by": "sglang", "root": "base"}),
+            json!({"id": "m", "owned_by": "sglang", "root": "step-500", "parent": "base"}),
+        ]);
+        let place = place();
+        for (n, name) in ["m", "base:m"].into_iter().enumerate() {
+            let ran = run(&place, &server, &format!("--model {name} --output-dir {n}"));
+            assert_has(&ran.stdout, "Answered by: base:m (base + step-500)");
+            let summary = json(&only_run(&place.path().join(n.to_string())).join("summary.json"));
+            assert_eq!(summary["summary"]["passed"], 1);
+        }
     }
 }

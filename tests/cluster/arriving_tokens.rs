@@ -101,7 +101,6 @@ fn assert_one_broken_answer(run_dir: &Path) {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn many_slots_exceed_a_budget_by_less_than_one_call() {
     let server = serve(ScriptedResponse::Reply(long_reply()));
     let place = TestDir::new();
@@ -121,7 +120,6 @@ fn many_slots_exceed_a_budget_by_less_than_one_call() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn dropped_stream_uses_up_a_budget() {
     let server = serve(dropped_stream());
     let place = TestDir::new();
@@ -144,7 +142,6 @@ fn dropped_stream_uses_up_a_budget() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn status_shows_tokens_as_they_arrive() {
     let server = serve(endless_stream());
     let (fleet, submit) = start_fleet(&server);
@@ -168,7 +165,6 @@ fn status_shows_tokens_as_they_arrive() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn answer_that_cancel_has_dropped_counts_as_redrawn() {
     let server = ModelServer::in_sequence([endless_stream(), ScriptedResponse::Reply(long_reply())]);
     server.set_models(&["m"]);
@@ -200,30 +196,6 @@ fn passed_and_redrawn(output_dir: &Path, total: u64) -> [Value; 2] {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn dropped_answer_counts_as_redrawn_in_every_run_that_takes_its_sample() {
-    let server = serve_sums_after(endless_stream());
-    let (mut fleet, submit) = start_fleet(&server);
-    fleet.join(&["--role", "eval", "--slots", "2"], &[]);
-    let submit = |flags: &str| fleet.client(&words(&format!("{submit} --name paper {flags}")));
-
-    assert_code(&submit("--limit 3"), 0);
-    wait_until("one answer arrives, and the others are stored", || {
-        let run = &fleet.runs()[0];
-        run["tokens_in_progress"].as_u64() > Some(0) && run["generated_n"] == 2
-    });
-    assert_code(&fleet.client(&["cancel", "paper"]), 0);
-
-    // The first command draws the dropped answer again. The others, including the cancelled one, only copy it.
-    let output_dir = fleet.place.path().join("baseline_outputs/paper");
-    for limit in [4, 3, 5] {
-        assert_code(&submit(&format!("--limit {limit} --wait")), 0);
-        assert_eq!(passed_and_redrawn(&output_dir, limit), [limit, 1]);
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn larger_local_run_counts_a_broken_answer_as_redrawn() {
     let server = serve_sums_after(dropped_stream());
     let place = TestDir::new();
@@ -244,78 +216,101 @@ fn method_source(instruction: &str, version: u32) -> String {
     )
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn edited_method_counts_a_dropped_answer_only_if_it_reuses_replies() {
-    for (edited_instruction, redrawn) in [(" Be brief.", Some(1)), (" Be careful.", None)] {
-        let server = serve_sums_after(endless_stream());
-        let mut fleet = Fleet::start();
-        let method_file = fleet.place.path().join("mine.py");
-        fs::write(&method_file, method_source(" Be brief.", 1)).unwrap();
-        let worker = format!(
-            "--role gen,eval --slots 3 --languages python3 --method mine=mine.py:solve --endpoint openai={}",
-            server.url()
-        );
-        let worker = fleet.join(&words(&worker), &[KEY]);
-        wait_until("the worker has joined", || {
-            fleet.worker_output(worker).contains("joined")
-        });
+mod sweeps {
+    use super::*;
 
-        write_sums(&fleet.place, 3);
-        fs::write(fleet.place.path().join("paper.toml"), "").unwrap();
-        let submit =
-            "submit --config paper.toml --problems sums.jsonl --model m --method mine --max-tokens 131072";
-        assert_code(&fleet.client(&words(submit)), 0);
+    #[test]
+    fn dropped_answer_counts_as_redrawn_in_every_run_that_takes_its_sample() {
+        let server = serve_sums_after(endless_stream());
+        let (mut fleet, submit) = start_fleet(&server);
+        fleet.join(&["--role", "eval", "--slots", "2"], &[]);
+        let submit = |flags: &str| fleet.client(&words(&format!("{submit} --name paper {flags}")));
+
+        assert_code(&submit("--limit 3"), 0);
         wait_until("one answer arrives, and the others are stored", || {
             let run = &fleet.runs()[0];
             run["tokens_in_progress"].as_u64() > Some(0) && run["generated_n"] == 2
         });
         assert_code(&fleet.client(&["cancel", "paper"]), 0);
 
-        // The second version draws the dropped answer again, a smaller run copies it, and the third version reuses it.
-        for (version, limit) in [(2, 3), (2, 2), (3, 3)] {
-            fs::write(&method_file, method_source(edited_instruction, version)).unwrap();
-            let finished = fleet.client(&words(&format!("{submit} --limit {limit} --wait")));
-            assert_code(&finished, 0);
-
-            let runs = fleet.runs();
-            let newest_dir = Path::new(runs.last().unwrap()["dir"].as_str().unwrap());
-            let summary = &json(&newest_dir.join("summary.json"))["summary"];
-            assert_eq!(summary["passed"], limit);
-            assert_eq!(
-                summary["samples_redrawn"].as_u64(),
-                redrawn,
-                "version {version}, {limit} problems"
-            );
+        // The first command draws the dropped answer again. The others, including the cancelled one, only copy it.
+        let output_dir = fleet.place.path().join("baseline_outputs/paper");
+        for limit in [4, 3, 5] {
+            assert_code(&submit(&format!("--limit {limit} --wait")), 0);
+            assert_eq!(passed_and_redrawn(&output_dir, limit), [limit, 1]);
         }
     }
-}
 
-#[test]
-#[ignore = "slow tier"]
-fn edited_local_method_counts_a_broken_answer_as_redrawn() {
-    let server = serve_sums_after(dropped_stream());
-    let place = TestDir::new();
-    let run = run_command(&place, &server)
-        .replace(&format!("--workers {SLOTS}"), "--sequential")
-        .replace("direct", "mine.py:solve");
-    let run_version = |version: u32, budget: u32| {
-        fs::write(place.path().join("mine.py"), method_source("", version)).unwrap();
-        place.coordinator(&words(&format!(
-            "{run} --name paper --limit 2 --budget-tokens {budget}"
-        )))
-    };
+    #[test]
+    fn edited_method_counts_a_dropped_answer_only_if_it_reuses_replies() {
+        for (edited_instruction, redrawn) in [(" Be brief.", Some(1)), (" Be careful.", None)] {
+            let server = serve_sums_after(endless_stream());
+            let mut fleet = Fleet::start();
+            let method_file = fleet.place.path().join("mine.py");
+            fs::write(&method_file, method_source(" Be brief.", 1)).unwrap();
+            let worker = format!(
+                "--role gen,eval --slots 3 --languages python3 --method mine=mine.py:solve --endpoint openai={}",
+                server.url()
+            );
+            let worker = fleet.join(&words(&worker), &[KEY]);
+            wait_until("the worker has joined", || {
+                fleet.worker_output(worker).contains("joined")
+            });
 
-    assert_code(&run_version(1, 30_000), 3);
-    assert_code(&run_version(2, 900_000), 0);
+            write_sums(&fleet.place, 3);
+            fs::write(fleet.place.path().join("paper.toml"), "").unwrap();
+            let submit = "submit --config paper.toml --problems sums.jsonl --model m --method mine --max-tokens 131072";
+            assert_code(&fleet.client(&words(submit)), 0);
+            wait_until("one answer arrives, and the others are stored", || {
+                let run = &fleet.runs()[0];
+                run["tokens_in_progress"].as_u64() > Some(0) && run["generated_n"] == 2
+            });
+            assert_code(&fleet.client(&["cancel", "paper"]), 0);
 
-    let output_dir = place.path().join("baseline_outputs/paper");
-    assert_eq!(passed_and_redrawn(&output_dir, 2), [2, 1]);
+            // The second version draws the dropped answer again, a smaller run copies it, and the third version reuses it.
+            for (version, limit) in [(2, 3), (2, 2), (3, 3)] {
+                fs::write(&method_file, method_source(edited_instruction, version)).unwrap();
+                let finished = fleet.client(&words(&format!("{submit} --limit {limit} --wait")));
+                assert_code(&finished, 0);
 
-    let results = json(&place.path().join("baseline_results.json"));
-    let edited_dir = results["summary"]["provenance"]["output"].as_str().unwrap();
-    let evaluate =
-        format!("evaluate --problems sums.jsonl --partial --samples {edited_dir} --output-dir again");
-    assert_code(&place.coordinator(&words(&evaluate)), 0);
-    assert_eq!(passed_and_redrawn(&place.path().join("again"), 2), [2, 1]);
+                let runs = fleet.runs();
+                let newest_dir = Path::new(runs.last().unwrap()["dir"].as_str().unwrap());
+                let summary = &json(&newest_dir.join("summary.json"))["summary"];
+                assert_eq!(summary["passed"], limit);
+                assert_eq!(
+                    summary["samples_redrawn"].as_u64(),
+                    redrawn,
+                    "version {version}, {limit} problems"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn edited_local_method_counts_a_broken_answer_as_redrawn() {
+        let server = serve_sums_after(dropped_stream());
+        let place = TestDir::new();
+        let run = run_command(&place, &server)
+            .replace(&format!("--workers {SLOTS}"), "--sequential")
+            .replace("direct", "mine.py:solve");
+        let run_version = |version: u32, budget: u32| {
+            fs::write(place.path().join("mine.py"), method_source("", version)).unwrap();
+            place.coordinator(&words(&format!(
+                "{run} --name paper --limit 2 --budget-tokens {budget}"
+            )))
+        };
+
+        assert_code(&run_version(1, 30_000), 3);
+        assert_code(&run_version(2, 900_000), 0);
+
+        let output_dir = place.path().join("baseline_outputs/paper");
+        assert_eq!(passed_and_redrawn(&output_dir, 2), [2, 1]);
+
+        let results = json(&place.path().join("baseline_results.json"));
+        let edited_dir = results["summary"]["provenance"]["output"].as_str().unwrap();
+        let evaluate =
+            format!("evaluate --problems sums.jsonl --partial --samples {edited_dir} --output-dir again");
+        assert_code(&place.coordinator(&words(&evaluate)), 0);
+        assert_eq!(passed_and_redrawn(&place.path().join("again"), 2), [2, 1]);
+    }
 }

@@ -67,7 +67,6 @@ fn one_fetch_brings_all_stages_and_the_conclusion() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn watching_and_repeating_cause_no_call() {
     let study = Study::on(Fleet::start());
     study.submit_until(BEFORE_STAGES);
@@ -117,30 +116,6 @@ fn coordinator_exits_only_after_the_conclusion() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn status_names_the_budget_that_a_comparison_waits_for() {
-    let study = Study::on(Fleet::start());
-    study.command(&Study::submit_line("").replace("calls=7", "calls=16"), 0);
-    assert_eq!(study.finish(), 16 + 8);
-    assert_has(
-        &study.command("status", 0),
-        "waiting: the method costs as much as",
-    );
-
-    // A call has a little over 5,000 tokens. Each new budget also holds for the stages that follow.
-    study.command("resume last --budget-tokens 129000", 0);
-    assert_eq!(study.finish(), 26);
-    assert_has(
-        &study.command("status", 0),
-        "repeat the command with a higher `--budget-tokens`",
-    );
-
-    study.command(&format!("resume {} --budget-tokens 999999", study.id(0)), 0);
-    assert_eq!(study.finish(), 16 + 18);
-    assert_has(&study.fetch(), "at that cost");
-}
-
-#[test]
 fn broken_method_leaves_its_baseline_held() {
     let study = Study::on(Fleet::start());
     study.command(&Study::submit_line("").replace("calls=7", "calls=0"), 0);
@@ -151,62 +126,85 @@ fn broken_method_leaves_its_baseline_held() {
     assert_eq!(study.finish(), 3);
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn held_baseline_gets_the_settings_of_the_command_that_releases_it() {
-    let study = Study::on(Fleet::start());
-    study.command(
-        &Study::submit_line("--budget-tokens 10 --wait").replace("calls=7", "calls=0"),
-        3,
-    );
+mod sweeps {
+    use super::*;
 
-    study.submit("--priority=-3 --budget-tokens 100000000", 0);
-    assert_eq!(study.finish(), ALL_CALLS);
-    assert_eq!(study.fleet.runs()[1]["priority"], -3);
-}
+    #[test]
+    fn status_names_the_budget_that_a_comparison_waits_for() {
+        let study = Study::on(Fleet::start());
+        study.command(&Study::submit_line("").replace("calls=7", "calls=16"), 0);
+        assert_eq!(study.finish(), 16 + 8);
+        assert_has(
+            &study.command("status", 0),
+            "waiting: the method costs as much as",
+        );
 
-#[test]
-#[ignore = "slow tier"]
-fn deleted_runs_are_no_part_of_a_later_conclusion() {
-    let study = Study::on(Fleet::start());
-    study.submit("--wait", 0);
-    study.command("runs delete last", 0);
-    assert_has(
-        &study.command("fetch paper", 0),
-        "stage 3 of its baseline was deleted",
-    );
+        // A call has a little over 5,000 tokens. Each new budget also holds for the stages that follow.
+        study.command("resume last --budget-tokens 129000", 0);
+        assert_eq!(study.finish(), 26);
+        assert_has(
+            &study.command("status", 0),
+            "repeat the command with a higher `--budget-tokens`",
+        );
 
-    for _ in 0..3 {
-        study.command("runs delete last", 0);
+        study.command(&format!("resume {} --budget-tokens 999999", study.id(0)), 0);
+        assert_eq!(study.finish(), 16 + 18);
+        assert_has(&study.fetch(), "at that cost");
     }
-    let output = study.command(&Study::submit_line("--wait").replace("auto", "3"), 0);
-    assert_has(&output, "even at k = 3");
-    assert_has(&output, &study.fetch());
-}
 
-#[test]
-#[ignore = "slow tier"]
-fn unanswered_check_is_repeated() {
-    let study = Study::on(Fleet::start());
-    study.set_checks_fail(true);
-    assert_has(&study.submit("--wait", 3), "keeps asking the server");
+    #[test]
+    fn held_baseline_gets_the_settings_of_the_command_that_releases_it() {
+        let study = Study::on(Fleet::start());
+        study.command(
+            &Study::submit_line("--budget-tokens 10 --wait").replace("calls=7", "calls=0"),
+            3,
+        );
 
-    study.set_checks_fail(false);
-    study.wait_for_call(ALL_CALLS);
-    assert_eq!(study.finish(), ALL_CALLS);
-}
+        study.submit("--priority=-3 --budget-tokens 100000000", 0);
+        assert_eq!(study.finish(), ALL_CALLS);
+        assert_eq!(study.fleet.runs()[1]["priority"], -3);
+    }
 
-#[test]
-#[ignore = "slow tier"]
-fn viewer_shows_the_baseline_of_the_saved_conclusion() {
-    let view = own_address().to_string();
-    let study = Study::on(Fleet::start_with(&["--view", &view]));
+    #[test]
+    fn deleted_runs_are_no_part_of_a_later_conclusion() {
+        let study = Study::on(Fleet::start());
+        study.submit("--wait", 0);
+        study.command("runs delete last", 0);
+        assert_has(
+            &study.command("fetch paper", 0),
+            "stage 3 of its baseline was deleted",
+        );
 
-    // The last command has the older baseline.
-    for tries in ["2", "3", "2"] {
-        study.command(&Study::submit_line("--wait").replace("auto", tries), 0);
-        let baseline = study.fetched(if tries == "2" { 1 } else { 2 });
-        let name = baseline.rsplit('/').next().unwrap();
-        assert_has(&page(&view, "/?lang=en").1, &format!("{name}&amp;run="));
+        for _ in 0..3 {
+            study.command("runs delete last", 0);
+        }
+        let output = study.command(&Study::submit_line("--wait").replace("auto", "3"), 0);
+        assert_has(&output, "even at k = 3");
+        assert_has(&output, &study.fetch());
+    }
+
+    #[test]
+    fn unanswered_check_is_repeated() {
+        let study = Study::on(Fleet::start());
+        study.set_checks_fail(true);
+        assert_has(&study.submit("--wait", 3), "keeps asking the server");
+
+        study.set_checks_fail(false);
+        study.wait_for_call(ALL_CALLS);
+        assert_eq!(study.finish(), ALL_CALLS);
+    }
+
+    #[test]
+    fn viewer_shows_the_baseline_of_the_saved_conclusion() {
+        let view = own_address().to_string();
+        let study = Study::on(Fleet::start_with(&["--view", &view]));
+
+        // The last command has the older baseline.
+        for tries in ["2", "3", "2"] {
+            study.command(&Study::submit_line("--wait").replace("auto", tries), 0);
+            let baseline = study.fetched(if tries == "2" { 1 } else { 2 });
+            let name = baseline.rsplit('/').next().unwrap();
+            assert_has(&page(&view, "/?lang=en").1, &format!("{name}&amp;run="));
+        }
     }
 }

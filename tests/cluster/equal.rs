@@ -96,7 +96,6 @@ fn model_server_faults_do_not_change_results() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn cached_responses_are_free_and_identical() {
     let place = TestDir::new();
     let sessions = Sessions::of_jsonl(&write_sums(&place, PROBLEMS));
@@ -131,7 +130,6 @@ fn cached_responses_are_free_and_identical() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn replicas_share_load_and_fail_over() {
     let place = TestDir::new();
     let sessions = Sessions::of_jsonl(&write_sums(&place, PROBLEMS));

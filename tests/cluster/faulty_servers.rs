@@ -54,26 +54,29 @@ fn failing_replica_is_named_with_its_error() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn calls_leave_a_hung_replica_and_are_counted() {
-    let hung = server([ScriptedResponse::Hang]);
-    let (messages, unaccounted) = run_beside(&hung);
-    assert!(
-        messages.contains("the model server `lab/2` has sent no token"),
-        "{messages}"
-    );
-    let limits = Vec::from_iter(
-        hung.requests()
-            .iter()
-            .map(|request| request.body["max_tokens"].clone()),
-    );
-    assert_eq!(limits, [4096, 4096, 4096, 16]);
-    assert_eq!(unaccounted, 4);
-}
-
-#[test]
 fn flag_shortens_the_wait_for_the_first_token() {
     let server = server([ScriptedResponse::Hang, ScriptedResponse::text(ANSWER)]);
     let (_, unaccounted) = run(&format!("--base-url {} --first-token-timeout 2s", server.url()));
     assert!(unaccounted >= 1);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn calls_leave_a_hung_replica_and_are_counted() {
+        let hung = server([ScriptedResponse::Hang]);
+        let (messages, unaccounted) = run_beside(&hung);
+        assert!(
+            messages.contains("the model server `lab/2` has sent no token"),
+            "{messages}"
+        );
+        let limits = Vec::from_iter(
+            hung.requests()
+                .iter()
+                .map(|request| request.body["max_tokens"].clone()),
+        );
+        assert_eq!(limits, [4096, 4096, 4096, 16]);
+        assert_eq!(unaccounted, 4);
+    }
 }

@@ -123,13 +123,6 @@ fn send_garbage(fleet: &Fleet) -> Vec<Peer> {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn cluster_survives_garbage_input() {
-    assert_serving(&mut Fleet::start(), send_garbage);
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn tls_cluster_survives_garbage_input() {
     assert_serving(&mut Fleet::start_with(&["--secure"]), send_garbage);
 }
@@ -165,19 +158,11 @@ fn exhaust_files(flags: &[&str]) {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn idle_connections_cannot_exhaust_descriptors() {
-    exhaust_files(&[]);
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn partial_tls_handshakes_cannot_exhaust_descriptors() {
     exhaust_files(&["--secure"]);
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn worker_that_stops_reading_loses_its_jobs() {
     let mut fleet = Fleet::start_with(&["--grace-gen", "1", "--grace-eval", "1"]);
     assert_serving(&mut fleet, |fleet| {
@@ -259,4 +244,18 @@ fn endless_prompt_template_fails_only_its_own_run() {
     let printed = failed.stdout + &failed.stderr;
     roundhouse_tests::assert_has(&printed, "the prompt `coder` exceeds its bounds");
     super::assert_code(&fleet.client(&submit), 0);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn cluster_survives_garbage_input() {
+        assert_serving(&mut Fleet::start(), send_garbage);
+    }
+
+    #[test]
+    fn idle_connections_cannot_exhaust_descriptors() {
+        exhaust_files(&[]);
+    }
 }

@@ -21,7 +21,6 @@ fn join(fleet: &mut Fleet, server: &ModelServer, slots: &str) -> usize {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn rate_limit_holds_as_workers_come_and_go() {
     const APART: Duration = Duration::from_millis(100);
     let mut fleet = Fleet::start();
@@ -74,7 +73,6 @@ fn rate_limit_holds_as_workers_come_and_go() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn concurrency_adapts_to_endpoint_limit() {
     const CAPACITY: usize = 3;
     let mut fleet = Fleet::start();

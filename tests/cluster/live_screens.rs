@@ -58,42 +58,46 @@ fn run_redraws_its_progress_in_place() {
     }
 }
 
-#[test]
-fn every_view_of_a_cluster_has_the_estimate_and_the_method() {
-    let (server, may_finish) = hesitant_model();
-    let mut fleet = Fleet::start_with(&["--view", "127.0.0.1:0"]);
-    write_sums(&fleet.place, 3);
-    let endpoint = format!("openai={}", server.url());
-    fleet.join(
-        &["--role", "gen,eval", "--slots", "1", "--endpoint", &endpoint],
-        &[KEY],
-    );
-    let site = pages_of(&fleet);
+mod sweeps {
+    use super::*;
 
-    for (lang, width, estimate) in SCREENS {
-        let open = |command: &str| {
-            let words = format!("{command} --lang {lang} --coordinator http://{}", fleet.address());
-            EmulatedTerminal::start(&fleet.place, width, &words)
-        };
-        may_finish.store(false, Ordering::SeqCst);
-
-        let submit = open(&format!("submit {RUN} --model {lang}{width} --wait"));
-        submit.wait_for(estimate);
-        let watch = open("watch");
-        watch.wait_for(estimate);
-        assert_eq!(watch.text().matches("\n> ").count(), 1, "{}", watch.text());
-
-        let status = fleet.client(&["status"]).stdout;
-        assert!(
-            status.contains(" left\n") && status.contains(" direct "),
-            "{status}"
+    #[test]
+    fn every_view_of_a_cluster_has_the_estimate_and_the_method() {
+        let (server, may_finish) = hesitant_model();
+        let mut fleet = Fleet::start_with(&["--view", "127.0.0.1:0"]);
+        write_sums(&fleet.place, 3);
+        let endpoint = format!("openai={}", server.url());
+        fleet.join(
+            &["--role", "gen,eval", "--slots", "1", "--endpoint", &endpoint],
+            &[KEY],
         );
-        let run = fleet.runs().pop().unwrap();
-        let address = format!("/run?lang={lang}&run={}", run["dir"].as_str().unwrap());
-        let (_, page) = roundhouse_tests::monitoring::page(site.split('/').nth(2).unwrap(), &address);
-        assert!(page.contains(estimate) && page.contains("direct"), "{page}");
+        let site = pages_of(&fleet);
 
-        may_finish.store(true, Ordering::SeqCst);
-        assert_is_clean(&submit.final_text());
+        for (lang, width, estimate) in SCREENS {
+            let open = |command: &str| {
+                let words = format!("{command} --lang {lang} --coordinator http://{}", fleet.address());
+                EmulatedTerminal::start(&fleet.place, width, &words)
+            };
+            may_finish.store(false, Ordering::SeqCst);
+
+            let submit = open(&format!("submit {RUN} --model {lang}{width} --wait"));
+            submit.wait_for(estimate);
+            let watch = open("watch");
+            watch.wait_for(estimate);
+            assert_eq!(watch.text().matches("\n> ").count(), 1, "{}", watch.text());
+
+            let status = fleet.client(&["status"]).stdout;
+            assert!(
+                status.contains(" left\n") && status.contains(" direct "),
+                "{status}"
+            );
+            let run = fleet.runs().pop().unwrap();
+            let address = format!("/run?lang={lang}&run={}", run["dir"].as_str().unwrap());
+            let (_, page) = roundhouse_tests::monitoring::page(site.split('/').nth(2).unwrap(), &address);
+            assert!(page.contains(estimate) && page.contains("direct"), "{page}");
+
+            may_finish.store(true, Ordering::SeqCst);
+            assert_is_clean(&submit.final_text());
+        }
     }
 }

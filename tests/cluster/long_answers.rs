@@ -89,7 +89,6 @@ fn assert_pause_is_survived(measure: impl FnOnce(&ModelServer) -> String) {
 
 /// The other call belongs to the same worker, to an overlapping run, or to another worker. All three mostly wait.
 #[test]
-#[ignore = "slow tier"]
 fn paused_answer_is_paid_for_once() {
     std::thread::scope(|scope| {
         scope.spawn(|| assert_pause_is_survived(|server| run(server, 2, &["m"])));
@@ -99,7 +98,6 @@ fn paused_answer_is_paid_for_once() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn discarded_answer_is_reported_with_its_cause() {
     let breaking = || {
         let broken = ScriptedResponse::NoDone(Reply::text(ANSWER));

@@ -114,31 +114,36 @@ fn killing_processes_loses_only_calls_in_flight() {
     }
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn broken_streams_and_throttling_leave_results_unchanged() {
-    let (expected, served_once) = undisturbed();
-    let answer = answering_sessions();
-    let server = ModelServer::start(move |request| match (answer(request), request.number % 16) {
-        (_, 1) => ScriptedResponse::refusal(429, "rate_limit_exceeded", "slow down")
-            .with_header("retry-after-ms", "5"),
-        (_, 2) => ScriptedResponse::refusal(503, "overloaded", "later").with_header("retry-after-ms", "5"),
-        (ScriptedResponse::Reply(reply), 3) => ScriptedResponse::BreakAfter { reply, bytes: 150 },
-        (ScriptedResponse::Reply(reply), 4) => ScriptedResponse::NoDone(reply),
-        (answer, _) => answer,
-    });
-    let mut fleet = Fleet::start();
-    join(&mut fleet, &server);
-    let problems = bundled();
-    let ran = fleet.client(&[&SUBMIT[..], &["--problems", &problems]].concat());
-    assert_code(&ran, 0);
-    assert_eq!(run_outcome(&run_dir(&fleet)), expected);
-    let (usage, broken) = (usage(&fleet), server.broken());
-    assert_eq!(usage["total"], served_once.input + served_once.output);
-    assert_eq!(usage["calls_unaccounted"], broken.answers);
-    let report = fs::read_to_string(run_dir(&fleet).join("REPORT.txt")).unwrap();
-    assert!(
-        report.contains(&format!("未计入的调用: {}", broken.answers)),
-        "{report}"
-    );
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn broken_streams_and_throttling_leave_results_unchanged() {
+        let (expected, served_once) = undisturbed();
+        let answer = answering_sessions();
+        let server = ModelServer::start(move |request| match (answer(request), request.number % 16) {
+            (_, 1) => ScriptedResponse::refusal(429, "rate_limit_exceeded", "slow down")
+                .with_header("retry-after-ms", "5"),
+            (_, 2) => {
+                ScriptedResponse::refusal(503, "overloaded", "later").with_header("retry-after-ms", "5")
+            }
+            (ScriptedResponse::Reply(reply), 3) => ScriptedResponse::BreakAfter { reply, bytes: 150 },
+            (ScriptedResponse::Reply(reply), 4) => ScriptedResponse::NoDone(reply),
+            (answer, _) => answer,
+        });
+        let mut fleet = Fleet::start();
+        join(&mut fleet, &server);
+        let problems = bundled();
+        let ran = fleet.client(&[&SUBMIT[..], &["--problems", &problems]].concat());
+        assert_code(&ran, 0);
+        assert_eq!(run_outcome(&run_dir(&fleet)), expected);
+        let (usage, broken) = (usage(&fleet), server.broken());
+        assert_eq!(usage["total"], served_once.input + served_once.output);
+        assert_eq!(usage["calls_unaccounted"], broken.answers);
+        let report = fs::read_to_string(run_dir(&fleet).join("REPORT.txt")).unwrap();
+        assert!(
+            report.contains(&format!("未计入的调用: {}", broken.answers)),
+            "{report}"
+        );
+    }
 }

@@ -202,35 +202,6 @@ fn new_difference_between_workers_stops_before_paying() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn difference_that_samples_have_read_only_warns() {
-    let mut lab = Lab::start();
-    lab.join("one", "carefully", &[]);
-    let two = lab.join("two", "quickly", &[]);
-
-    let output = lab.expect(EXPERIMENT, "50.00%", "ppww");
-    let names_all = |line: &str| {
-        ["wording.py", "one", "two"]
-            .iter()
-            .all(|name| line.contains(name))
-    };
-    assert!(output.lines().any(names_all), "{output}");
-
-    for dir in ["one", "two"] {
-        lab.write(
-            &format!("{dir}/mine.py"),
-            &METHOD.replace("statement}", "statement}!"),
-        );
-    }
-    lab.expect(EXPERIMENT, "`wording.py` differs between `one` and `two`", "cww");
-
-    // One of the two samples has the right reply already.
-    lab.leave(two);
-    lab.expect(EXPERIMENT, "100.00%", "cw");
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn another_model_gets_no_earlier_answers() {
     let mut lab = Lab::start();
     lab.join("one", "quickly", &[]);
@@ -248,28 +219,6 @@ fn another_model_gets_no_earlier_answers() {
 }
 
 #[test]
-fn another_model_gets_no_later_stage() {
-    let mut lab = Lab::start();
-    lab.join("one", "quickly", &[]);
-    lab.write("one/mine.py", &METHOD.replace("'Plan: '", "'Plan: ' * 800"));
-    let comparison =
-        format!("{EXPERIMENT} --limit 1 --against-sampling --budget-tokens 99999 --baseline-samples");
-    lab.expect(
-        &format!("{comparison} 3"),
-        "Retrying costs less even at k = 3",
-        "bbbccpw",
-    );
-
-    lab.has_new_model.store(true, Ordering::SeqCst);
-    let output = lab.submit(&format!("{comparison} auto --wait"), 3);
-    assert_has(
-        &output,
-        "gets no more samples, because the answering model changed",
-    );
-    assert_eq!(lab.take_calls(), "c");
-}
-
-#[test]
 fn second_variant_gets_the_replies_of_the_first() {
     let mut lab = Lab::start();
     lab.join("one", "carefully", &[]);
@@ -282,57 +231,6 @@ fn second_variant_gets_the_replies_of_the_first() {
 }
 
 #[test]
-fn variants_of_a_comparison_share_replies_without_a_client() {
-    let mut lab = Lab::start();
-    lab.join("one", "carefully", &[]);
-    lab.write(
-        "e.toml",
-        "method = [{ name = 'mine' }, { name = 'mine', method-arg = { unused = 1 } }]\n",
-    );
-
-    lab.submit(
-        "--config e.toml --against-sampling --baseline-samples 2 --limit 1",
-        0,
-    );
-    lab.fleet.wait_for_rest();
-    assert_eq!(lab.take_calls(), "bbcccpw");
-    assert_eq!(lab.command("fetch e", 0).matches("scores 100.0 %").count(), 2);
-
-    // The comparison was stored with the first run.
-    lab.command(
-        &format!("runs delete {}", lab.fleet.runs()[0]["run"].as_str().unwrap()),
-        0,
-    );
-    lab.fleet.kill_coordinator();
-    lab.fleet.restart_coordinator();
-    assert_has(
-        &lab.command("status e", 0),
-        "concluded: No significant difference",
-    );
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn each_variant_keeps_its_version_without_a_worker() {
-    let mut lab = Lab::start();
-    let worker = lab.join("one", "unused", &[]);
-    let method =
-        "def solve(problem, file):\n    return problem.ask(open('one/' + file).read() + problem.statement)\n";
-    let variants = "method = [{ name = 'mine', method-arg = { file = 'b' } }, { name = 'mine', method-arg = { file = 'a' } }]";
-    lab.write("one/mine.py", method);
-    lab.write("e.toml", variants);
-    lab.write("one/a", "Work slowly: ");
-    lab.write("one/b", "Work quickly: ");
-    lab.expect("--config e.toml --limit 1", "file=b", "cww");
-
-    lab.write("one/b", "Work carefully: ");
-    lab.expect("--config e.toml --limit 1", "100.0 [", "cw");
-    lab.leave(worker);
-    lab.expect("--config e.toml --limit 1", "100.0 [", "");
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn edit_cancels_the_earlier_version_until_it_is_undone() {
     let mut lab = Lab::start();
     lab.join("one", "carefully", &[]);
@@ -354,7 +252,6 @@ fn edit_cancels_the_earlier_version_until_it_is_undone() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn reason_of_a_users_cancellation_reopens_nothing() {
     let mut lab = Lab::start();
     lab.join("one", "carefully", &[]);
@@ -366,41 +263,6 @@ fn reason_of_a_users_cancellation_reopens_nothing() {
     lab.submit(EXPERIMENT, 0);
 
     assert_has(&lab.command("status last", 0), "cancelled: its method was edited");
-}
-
-#[test]
-fn plain_submission_follows_the_workers_copy() {
-    let mut lab = Lab::start();
-    lab.join("one", "quickly", &[]);
-    lab.install("own", "carefully");
-    let own = "--method own/mine.py:solve --limit 1";
-    lab.expect(
-        own,
-        "not that of your copy of the method, which differs in `wording.py`",
-        "pw",
-    );
-
-    lab.install("one", "carefully");
-    let output = lab.expect(own, "Pass@1: 100", "pw");
-    assert!(!output.contains("warning"), "{output}");
-
-    lab.write("own/mine.py", &format!("{METHOD}# edited\n"));
-    assert_has(&lab.submit(own, 0), "no worker has your copy");
-}
-
-#[test]
-fn restarted_worker_still_checks_a_file_above_the_method() {
-    let mut lab = Lab::start();
-    let worker = lab.join("one", "unused", &[]);
-    lab.write("one/mine.py", READING_METHOD);
-    lab.write("prompt.txt", "Work carefully: ");
-    lab.expect("--method mine --name e", "Pass@1: 100", "ww");
-
-    lab.leave(worker);
-    lab.join("one", "unused", &[]);
-    lab.write("one/mine.py", READING_METHOD);
-    lab.write("prompt.txt", "Work quickly: ");
-    lab.expect("--method mine --name e", "`../prompt.txt` changed", "cww");
 }
 
 #[test]
@@ -435,52 +297,6 @@ fn hidden_file_that_only_one_host_has_is_printed() {
 }
 
 #[test]
-fn differing_copies_reach_the_conclusion_without_a_client() {
-    let mut lab = Lab::start();
-    lab.write("one/own.txt", "Work carefully: ");
-    lab.write("prompt.txt", "Work quickly: ");
-    // Each sample waits for the other, so that both workers draw one.
-    let method = format!(
-        "import glob, os, time\nopen(f'began-{{os.getpid()}}', 'w')\n\
-         while len(glob.glob('began-*')) < 2:\n    time.sleep(0.05)\n{READING_METHOD}"
-    );
-    for name in ["one", "two"] {
-        lab.join(name, "unused", &[]);
-        lab.write(&format!("{name}/mine.py"), &method);
-    }
-
-    lab.submit(COMPARISON, 0);
-    lab.fleet.wait_for_rest();
-    lab.fleet.kill_coordinator();
-    lab.fleet.restart_coordinator();
-
-    let caveat = "may mix several versions: own.txt (one against two)";
-    assert_has(&lab.command("status e", 0), caveat);
-    assert_has(&lab.command("fetch e", 0), caveat);
-    for (file, words) in [
-        ("REPORT.txt", caveat),
-        ("summary.json", "own.txt (one 不同于 two)"),
-        ("conclusion.json", "own.txt (one 不同于 two)"),
-    ] {
-        let search = format!("grep -rF --include={file} '{words}' .");
-        assert_code(&lab.fleet.place.shell(&search), 0);
-    }
-    assert_has(&lab.submit(&format!("{COMPARISON} --wait"), 0), caveat);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn name_excludes_another_method_with_the_same_main_file() {
-    let mut lab = Lab::start();
-    let theirs = lab.install("other", "quickly").replace("mine=", "theirs=");
-    lab.start_worker(&theirs, &[]);
-    lab.join("one", "carefully", &[]);
-
-    lab.expect(&format!("{EXPERIMENT} --samples 2"), "Pass@1: 100", "ppppwwww");
-    lab.expect(&format!("{EXPERIMENT} --samples 3"), "Pass@1: 100", "ppww");
-}
-
-#[test]
 fn worker_without_python_says_so_and_gets_no_samples() {
     let mut lab = Lab::start();
     let bare = lab.join("bare", "carefully", &[("PATH", "/nowhere")]);
@@ -491,4 +307,185 @@ fn worker_without_python_says_so_and_gets_no_samples() {
 
     lab.join("one", "carefully", &[]);
     lab.expect("--method mine", "Pass@1: 100", "ppww");
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn difference_that_samples_have_read_only_warns() {
+        let mut lab = Lab::start();
+        lab.join("one", "carefully", &[]);
+        let two = lab.join("two", "quickly", &[]);
+
+        let output = lab.expect(EXPERIMENT, "50.00%", "ppww");
+        let names_all = |line: &str| {
+            ["wording.py", "one", "two"]
+                .iter()
+                .all(|name| line.contains(name))
+        };
+        assert!(output.lines().any(names_all), "{output}");
+
+        for dir in ["one", "two"] {
+            lab.write(
+                &format!("{dir}/mine.py"),
+                &METHOD.replace("statement}", "statement}!"),
+            );
+        }
+        lab.expect(EXPERIMENT, "`wording.py` differs between `one` and `two`", "cww");
+
+        // One of the two samples has the right reply already.
+        lab.leave(two);
+        lab.expect(EXPERIMENT, "100.00%", "cw");
+    }
+
+    #[test]
+    fn another_model_gets_no_later_stage() {
+        let mut lab = Lab::start();
+        lab.join("one", "quickly", &[]);
+        lab.write("one/mine.py", &METHOD.replace("'Plan: '", "'Plan: ' * 800"));
+        let comparison =
+            format!("{EXPERIMENT} --limit 1 --against-sampling --budget-tokens 99999 --baseline-samples");
+        lab.expect(
+            &format!("{comparison} 3"),
+            "Retrying costs less even at k = 3",
+            "bbbccpw",
+        );
+
+        lab.has_new_model.store(true, Ordering::SeqCst);
+        let output = lab.submit(&format!("{comparison} auto --wait"), 3);
+        assert_has(
+            &output,
+            "gets no more samples, because the answering model changed",
+        );
+        assert_eq!(lab.take_calls(), "c");
+    }
+
+    #[test]
+    fn variants_of_a_comparison_share_replies_without_a_client() {
+        let mut lab = Lab::start();
+        lab.join("one", "carefully", &[]);
+        lab.write(
+            "e.toml",
+            "method = [{ name = 'mine' }, { name = 'mine', method-arg = { unused = 1 } }]\n",
+        );
+
+        lab.submit(
+            "--config e.toml --against-sampling --baseline-samples 2 --limit 1",
+            0,
+        );
+        lab.fleet.wait_for_rest();
+        assert_eq!(lab.take_calls(), "bbcccpw");
+        assert_eq!(lab.command("fetch e", 0).matches("scores 100.0 %").count(), 2);
+
+        // The comparison was stored with the first run.
+        lab.command(
+            &format!("runs delete {}", lab.fleet.runs()[0]["run"].as_str().unwrap()),
+            0,
+        );
+        lab.fleet.kill_coordinator();
+        lab.fleet.restart_coordinator();
+        assert_has(
+            &lab.command("status e", 0),
+            "concluded: No significant difference",
+        );
+    }
+
+    #[test]
+    fn each_variant_keeps_its_version_without_a_worker() {
+        let mut lab = Lab::start();
+        let worker = lab.join("one", "unused", &[]);
+        let method = "def solve(problem, file):\n    return problem.ask(open('one/' + file).read() + problem.statement)\n";
+        let variants = "method = [{ name = 'mine', method-arg = { file = 'b' } }, { name = 'mine', method-arg = { file = 'a' } }]";
+        lab.write("one/mine.py", method);
+        lab.write("e.toml", variants);
+        lab.write("one/a", "Work slowly: ");
+        lab.write("one/b", "Work quickly: ");
+        lab.expect("--config e.toml --limit 1", "file=b", "cww");
+
+        lab.write("one/b", "Work carefully: ");
+        lab.expect("--config e.toml --limit 1", "100.0 [", "cw");
+        lab.leave(worker);
+        lab.expect("--config e.toml --limit 1", "100.0 [", "");
+    }
+
+    #[test]
+    fn plain_submission_follows_the_workers_copy() {
+        let mut lab = Lab::start();
+        lab.join("one", "quickly", &[]);
+        lab.install("own", "carefully");
+        let own = "--method own/mine.py:solve --limit 1";
+        lab.expect(
+            own,
+            "not that of your copy of the method, which differs in `wording.py`",
+            "pw",
+        );
+
+        lab.install("one", "carefully");
+        let output = lab.expect(own, "Pass@1: 100", "pw");
+        assert!(!output.contains("warning"), "{output}");
+
+        lab.write("own/mine.py", &format!("{METHOD}# edited\n"));
+        assert_has(&lab.submit(own, 0), "no worker has your copy");
+    }
+
+    #[test]
+    fn restarted_worker_still_checks_a_file_above_the_method() {
+        let mut lab = Lab::start();
+        let worker = lab.join("one", "unused", &[]);
+        lab.write("one/mine.py", READING_METHOD);
+        lab.write("prompt.txt", "Work carefully: ");
+        lab.expect("--method mine --name e", "Pass@1: 100", "ww");
+
+        lab.leave(worker);
+        lab.join("one", "unused", &[]);
+        lab.write("one/mine.py", READING_METHOD);
+        lab.write("prompt.txt", "Work quickly: ");
+        lab.expect("--method mine --name e", "`../prompt.txt` changed", "cww");
+    }
+
+    #[test]
+    fn differing_copies_reach_the_conclusion_without_a_client() {
+        let mut lab = Lab::start();
+        lab.write("one/own.txt", "Work carefully: ");
+        lab.write("prompt.txt", "Work quickly: ");
+        // Each sample waits for the other, so that both workers draw one.
+        let method = format!(
+            "import glob, os, time\nopen(f'began-{{os.getpid()}}', 'w')\n\
+             while len(glob.glob('began-*')) < 2:\n    time.sleep(0.05)\n{READING_METHOD}"
+        );
+        for name in ["one", "two"] {
+            lab.join(name, "unused", &[]);
+            lab.write(&format!("{name}/mine.py"), &method);
+        }
+
+        lab.submit(COMPARISON, 0);
+        lab.fleet.wait_for_rest();
+        lab.fleet.kill_coordinator();
+        lab.fleet.restart_coordinator();
+
+        let caveat = "may mix several versions: own.txt (one against two)";
+        assert_has(&lab.command("status e", 0), caveat);
+        assert_has(&lab.command("fetch e", 0), caveat);
+        for (file, words) in [
+            ("REPORT.txt", caveat),
+            ("summary.json", "own.txt (one 不同于 two)"),
+            ("conclusion.json", "own.txt (one 不同于 two)"),
+        ] {
+            let search = format!("grep -rF --include={file} '{words}' .");
+            assert_code(&lab.fleet.place.shell(&search), 0);
+        }
+        assert_has(&lab.submit(&format!("{COMPARISON} --wait"), 0), caveat);
+    }
+
+    #[test]
+    fn name_excludes_another_method_with_the_same_main_file() {
+        let mut lab = Lab::start();
+        let theirs = lab.install("other", "quickly").replace("mine=", "theirs=");
+        lab.start_worker(&theirs, &[]);
+        lab.join("one", "carefully", &[]);
+
+        lab.expect(&format!("{EXPERIMENT} --samples 2"), "Pass@1: 100", "ppppwwww");
+        lab.expect(&format!("{EXPERIMENT} --samples 3"), "Pass@1: 100", "ppww");
+    }
 }

@@ -44,7 +44,6 @@ fn slow_problems(place: &TestDir, n: usize) -> String {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn high_priority_run_overtakes_long_run() {
     let mut fleet = Fleet::start();
     let (long, quick) = (slow_problems(&fleet.place, 60), write_sums(&fleet.place, 3));
@@ -78,7 +77,6 @@ fn high_priority_run_overtakes_long_run() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn backup_of_active_run_resumes_on_another_machine() {
     let expected = undisturbed();
 
@@ -258,54 +256,6 @@ fn programs_of_a_lost_coordinator_can_be_judged() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn run_waits_for_missing_data_directory() {
-    let mut fleet = Fleet::start();
-    fleet.join(&BOTH, &[]);
-    // Use slow problems, so that the run is still active when its data directory disappears.
-    let slow = slow_problems(&fleet.place, 16);
-    let submit = ["submit", "--model", "reference", "--problems", &slow, "--wait"];
-    let mut watching = fleet.spawn_client("submit", &submit);
-    wait_until("some problems are settled", || {
-        status(&fleet)["runs"][0]["passed_n"].as_u64() > Some(0)
-    });
-    let data = fleet.place.path().join("roundhouse_data");
-    let away = fleet.place.path().join("unmounted");
-    fs::rename(&data, &away).unwrap();
-    let health = fleet.client(&["health"]);
-    assert_eq!(health.code, Some(1));
-    let output = health.stdout + &health.stderr;
-    assert!(output.contains("has disappeared"), "{output}");
-    let problems = write_sums(&fleet.place, 2);
-    let submit = [
-        "submit",
-        "--model",
-        "reference",
-        "--problems",
-        problems.to_str().unwrap(),
-    ];
-    wait_until("the store fails", || {
-        fleet.coordinator_output().contains("disappeared")
-    });
-    let refused = fleet.client(&submit);
-    assert_eq!(refused.code, Some(1));
-    assert!(refused.stderr.contains("has disappeared"), "{}", refused.stderr);
-    assert_eq!(status(&fleet)["runs"][0]["errors_n"], 0);
-    fs::rename(&away, &data).unwrap();
-    assert!(
-        watching.wait().unwrap().success(),
-        "{}",
-        text_of(&fleet, "submit.err")
-    );
-    let summary = json(&run_dir(&fleet).join("summary.json"));
-    assert_eq!(
-        (&summary["summary"]["passed"], &summary["summary"]["errors"]),
-        (&json!(16), &json!(0))
-    );
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn jobs_are_requeued_when_dead_worker_is_removed() {
     let mut fleet = Fleet::start_with(&["--grace-gen", "86400", "--grace-eval", "86400"]);
     let dead = fleet.join(&["--role", "gen", "--slots", "2", "--name", "dead"], &[]);
@@ -339,28 +289,77 @@ fn jobs_are_requeued_when_dead_worker_is_removed() {
     );
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn draining_worker_releases_jobs_at_deadline() {
-    let mut fleet = Fleet::start();
-    // There is no evaluation worker yet, so this worker's sessions cannot finish.
-    let slow = fleet.join(&["--role", "gen", "--slots", "2", "--name", "slow"], &[]);
-    let mut watching = fleet.spawn_client("submit", &["submit", "--model", "reference", "--wait"]);
-    wait_until("the worker has jobs", || {
-        status(&fleet)["runs"][0]["jobs_leased_n"].as_u64() > Some(0)
-    });
-    assert_code(&fleet.client(&["drain", "slow", "--deadline", "1s"]), 0);
-    assert!(
-        fleet.wait_for_worker(slow).success(),
-        "{}",
-        fleet.worker_output(slow)
-    );
-    let other = fleet.join(&BOTH, &[]);
-    assert!(
-        watching.wait().unwrap().success(),
-        "{}",
-        text_of(&fleet, "submit.err")
-    );
-    terminate(fleet.worker_pid(other));
-    assert!(fleet.wait_for_worker(other).success());
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn draining_worker_releases_jobs_at_deadline() {
+        let mut fleet = Fleet::start();
+        // There is no evaluation worker yet, so this worker's sessions cannot finish.
+        let slow = fleet.join(&["--role", "gen", "--slots", "2", "--name", "slow"], &[]);
+        let mut watching = fleet.spawn_client("submit", &["submit", "--model", "reference", "--wait"]);
+        wait_until("the worker has jobs", || {
+            status(&fleet)["runs"][0]["jobs_leased_n"].as_u64() > Some(0)
+        });
+        assert_code(&fleet.client(&["drain", "slow", "--deadline", "1s"]), 0);
+        assert!(
+            fleet.wait_for_worker(slow).success(),
+            "{}",
+            fleet.worker_output(slow)
+        );
+        let other = fleet.join(&BOTH, &[]);
+        assert!(
+            watching.wait().unwrap().success(),
+            "{}",
+            text_of(&fleet, "submit.err")
+        );
+        terminate(fleet.worker_pid(other));
+        assert!(fleet.wait_for_worker(other).success());
+    }
+
+    #[test]
+    fn run_waits_for_missing_data_directory() {
+        let mut fleet = Fleet::start();
+        fleet.join(&BOTH, &[]);
+        // Use slow problems, so that the run is still active when its data directory disappears.
+        let slow = slow_problems(&fleet.place, 16);
+        let submit = ["submit", "--model", "reference", "--problems", &slow, "--wait"];
+        let mut watching = fleet.spawn_client("submit", &submit);
+        wait_until("some problems are settled", || {
+            status(&fleet)["runs"][0]["passed_n"].as_u64() > Some(0)
+        });
+        let data = fleet.place.path().join("roundhouse_data");
+        let away = fleet.place.path().join("unmounted");
+        fs::rename(&data, &away).unwrap();
+        let health = fleet.client(&["health"]);
+        assert_eq!(health.code, Some(1));
+        let output = health.stdout + &health.stderr;
+        assert!(output.contains("has disappeared"), "{output}");
+        let problems = write_sums(&fleet.place, 2);
+        let submit = [
+            "submit",
+            "--model",
+            "reference",
+            "--problems",
+            problems.to_str().unwrap(),
+        ];
+        wait_until("the store fails", || {
+            fleet.coordinator_output().contains("disappeared")
+        });
+        let refused = fleet.client(&submit);
+        assert_eq!(refused.code, Some(1));
+        assert!(refused.stderr.contains("has disappeared"), "{}", refused.stderr);
+        assert_eq!(status(&fleet)["runs"][0]["errors_n"], 0);
+        fs::rename(&away, &data).unwrap();
+        assert!(
+            watching.wait().unwrap().success(),
+            "{}",
+            text_of(&fleet, "submit.err")
+        );
+        let summary = json(&run_dir(&fleet).join("summary.json"));
+        assert_eq!(
+            (&summary["summary"]["passed"], &summary["summary"]["errors"]),
+            (&json!(16), &json!(0))
+        );
+    }
 }

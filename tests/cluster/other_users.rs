@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use roundhouse_tests::processes::kill_9;
+use roundhouse_tests::processes::{KillOnDrop, kill_9};
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{
     ProcessOutput, TestDir, assert_has, coordinator, entries, host, wait_until, worker, workspace,
@@ -14,7 +14,6 @@ use roundhouse_tests::{
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use super::readme::KillOnDrop;
 use super::{assert_code, sums};
 
 const ROOT: u32 = 0;
@@ -327,13 +326,6 @@ fn colleague_stays_out_over_ipv4() {
 }
 
 #[test]
-fn colleague_stays_out_over_ipv6() {
-    if Need::HOST.check(TcpListener::bind("[::1]:0").is_ok(), "the host has no IPv6") {
-        assert_colleague_stays_out("::1", "[::1]");
-    }
-}
-
-#[test]
 fn worker_refuses_a_colleague_who_takes_the_port() {
     let Some(mut host) = SharedHost::new() else {
         return;
@@ -417,4 +409,15 @@ fn access_file_shares_the_cluster_but_not_its_pages() {
 
     let (_, viewer_log) = host.spawn(host.command(OWNER, &coordinator(), "view"));
     host.assert_pages_need_the_link(&format!("http://{}", word_after(&viewer_log, "http://")));
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn colleague_stays_out_over_ipv6() {
+        if Need::HOST.check(TcpListener::bind("[::1]:0").is_ok(), "the host has no IPv6") {
+            assert_colleague_stays_out("::1", "[::1]");
+        }
+    }
 }

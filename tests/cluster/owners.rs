@@ -9,10 +9,10 @@ use std::fs;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::monitoring::page;
+use roundhouse_tests::processes::KillOnDrop;
 use roundhouse_tests::{ProcessOutput, coordinator, wait_until};
 use serde_json::{Value, json};
 
-use super::readme::KillOnDrop;
 use super::{KEY, assert_code, text_of, write_sums};
 
 const SUBMIT: &str = "submit --model reference --limit 1 --json";
@@ -139,7 +139,6 @@ fn same_command_gives_each_owner_their_own_run() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn only_personal_owner_and_admin_change_a_run() {
     let fleet = lab();
     let [of_anna, of_client] = ["anna", "client"].map(|who| submit(&fleet, who));
@@ -234,7 +233,6 @@ fn reused_name_gains_runs_only_on_request() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn experiments_of_different_owners_have_separate_budgets() {
     let mut fleet = lab();
     let server = ModelServer::start(|_| ScriptedResponse::text("```python\nprint(0)\n```"));

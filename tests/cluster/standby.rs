@@ -129,7 +129,6 @@ impl Drill {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn standby_replaces_a_lost_host() {
     Drill::run(|drill| {
         drill.first.kill_coordinator();
@@ -141,7 +140,6 @@ fn standby_replaces_a_lost_host() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn thawed_coordinator_becomes_a_standby() {
     Drill::run(|drill| {
         let pid = drill.first.coordinator_pid().unwrap();
@@ -156,22 +154,6 @@ fn thawed_coordinator_becomes_a_standby() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn run_survives_a_cut_off_store() {
-    Drill::run(|drill| {
-        let began = Instant::now();
-        drill.network.set(Network::Silent);
-        drill.release_calls();
-        drill.first.wait_for_output("could not renew its lease", 1);
-        wait_until("the outage is over", || {
-            began.elapsed() >= Duration::from_secs(30)
-        });
-        drill.network.set(Network::Open);
-    });
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn run_survives_a_killed_store() {
     Drill::run(|drill| {
         drill.postgres.kill();
@@ -261,7 +243,6 @@ fn credentials_and_revocations_reach_the_successor() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn backups_move_a_fleet_between_stores() {
     let Some(postgres) = PostgresServer::start() else {
         return;
@@ -332,153 +313,169 @@ fn backups_move_a_fleet_between_stores() {
     assert_code(&command(&back.place, &status), 0);
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn compact_frees_deleted_runs_and_keeps_the_rest() {
-    let Some(postgres) = PostgresServer::start() else {
-        return;
-    };
-    let mut fleet = spawn(TestDir::new(), (&postgres, &postgres.url()), &["--fleet", "lab"]);
-    fleet.wait_for_output(ACTIVE, 1);
-    let (small, large) = (
-        write_sums(&fleet.place, 2),
-        fleet.place.path().join("large.jsonl"),
-    );
-    let input = String::from_iter((0..1_400_000_u64).map(|n| format!("{} ", n * n % 999_983)));
-    let mut problem: serde_json::Value = serde_json::from_str(&super::sums(1)).unwrap();
-    problem["private_tests"]["input"][0] = input.into();
-    fs::write(&large, problem.to_string()).unwrap();
-    let submit = |problems: &Path, more: &[&str]| {
-        let ran = fleet.client(&[&["submit", "--problems", problems.to_str().unwrap()], more].concat());
-        assert_code(&ran, 0);
-        ran
-    };
-    assert!(
-        submit(&large, &["--model", "m"])
-            .stderr
-            .contains("note: uploading 9.")
-    );
-    assert_code(&fleet.client(&["runs", "delete", "--force", "last"]), 0);
-    submit(&small, &["--model", "reference"]);
+mod sweeps {
+    use super::*;
 
-    let other_host = TestDir::new();
-    let data = |place: &TestDir| place.path().join("roundhouse_data");
-    copy_files(&data(&fleet.place), &data(&other_host), &["store.json", "lock"]);
-    let refused = command(&other_host, "compact");
-    assert!(
-        refused.stderr.contains("is in use by process"),
-        "{}",
-        refused.stderr
-    );
-    terminate(fleet.coordinator_pid().unwrap());
-    fleet.wait_for_coordinator();
-    let megabytes = || postgres.sql("SELECT pg_total_relation_size('roundhouse_blobs') / 1000000");
-    for (words, is_freed) in [("compact --dry-run", false), ("compact", true)] {
-        postgres.sql(EXPIRE);
-        assert_code(&command(&fleet.place, words), 0);
-        let is_cached = data(&fleet.place).join("cache").exists();
-        assert_eq!((megabytes() == "0", !is_cached), (is_freed, is_freed));
+    #[test]
+    fn run_survives_a_cut_off_store() {
+        Drill::run(|drill| {
+            let began = Instant::now();
+            drill.network.set(Network::Silent);
+            drill.release_calls();
+            drill.first.wait_for_output("could not renew its lease", 1);
+            wait_until("the outage is over", || {
+                began.elapsed() >= Duration::from_secs(30)
+            });
+            drill.network.set(Network::Open);
+        });
     }
 
-    fleet.restart_coordinator();
-    fleet.join(&["--role", "gen,eval"], &[]);
-    let again = [
-        "submit",
-        "--problems",
-        small.to_str().unwrap(),
-        "--model",
-        "reference",
-    ];
-    assert!(fleet.client(&again).stderr.contains("was submitted before"));
-    assert_code(
-        &fleet.client(&[&again[..], &["--wait", "--fail-under", "100"]].concat()),
-        0,
-    );
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn unusable_store_is_named_with_its_cause() {
-    let Some(mut postgres) = PostgresServer::start() else {
-        return;
-    };
-    let (place, url) = (TestDir::new(), postgres.url());
-    let refusal = |flags: &str, code, expected: &str| {
-        let ran = command(&place, &format!("start --listen 127.0.0.1:0 {flags}"));
-        assert_code(&ran, code);
-        assert!(
-            ran.stderr.contains(expected) && !ran.stderr.contains("secret"),
-            "{}",
-            ran.stderr
+    #[test]
+    fn compact_frees_deleted_runs_and_keeps_the_rest() {
+        let Some(postgres) = PostgresServer::start() else {
+            return;
+        };
+        let mut fleet = spawn(TestDir::new(), (&postgres, &postgres.url()), &["--fleet", "lab"]);
+        fleet.wait_for_output(ACTIVE, 1);
+        let (small, large) = (
+            write_sums(&fleet.place, 2),
+            fleet.place.path().join("large.jsonl"),
         );
-        ran.stderr
-    };
-    fs::write(place.path().join("wrong"), "secret").unwrap();
-    refusal(
-        &format!("--store {url} --store-password-file wrong"),
-        1,
-        "password authentication failed",
-    );
-    refusal(
-        &format!("--store {}", url.replace('@', ":secret@")),
-        2,
-        "contains a password",
-    );
-    refusal(&format!("--store {url}x"), 1, "\"postgresx\" does not exist");
-    refusal(
-        &format!("--store {url}?sslmode=require"),
-        1,
-        "server does not support TLS",
-    );
-    fs::create_dir(place.path().join("embedded")).unwrap();
-    fs::write(place.path().join("embedded/events.jsonl"), "").unwrap();
-    refusal(
-        &format!("--store {url} --data-dir embedded"),
-        1,
-        "without `--store`",
-    );
+        let input = String::from_iter((0..1_400_000_u64).map(|n| format!("{} ", n * n % 999_983)));
+        let mut problem: serde_json::Value = serde_json::from_str(&crate::cluster::sums(1)).unwrap();
+        problem["private_tests"]["input"][0] = input.into();
+        fs::write(&large, problem.to_string()).unwrap();
+        let submit = |problems: &Path, more: &[&str]| {
+            let ran = fleet.client(&[&["submit", "--problems", problems.to_str().unwrap()], more].concat());
+            assert_code(&ran, 0);
+            ran
+        };
+        assert!(
+            submit(&large, &["--model", "m"])
+                .stderr
+                .contains("note: uploading 9.")
+        );
+        assert_code(&fleet.client(&["runs", "delete", "--force", "last"]), 0);
+        submit(&small, &["--model", "reference"]);
 
-    // The printed statement grants the missing right.
-    postgres.sql(&format!(
-        "CREATE USER lab PASSWORD '{PASSWORD}'; REVOKE CREATE ON SCHEMA public FROM PUBLIC"
-    ));
-    let as_lab = url.replace("roundhouse@", "lab@");
-    let refused = refusal(&format!("--store {as_lab}"), 1, "lacks a right on the schema");
-    postgres.sql(printed_command(&refused, "GRANT"));
-    spawn(TestDir::new(), (&postgres, &as_lab), &[]).wait_for_output(ACTIVE, 1);
+        let other_host = TestDir::new();
+        let data = |place: &TestDir| place.path().join("roundhouse_data");
+        copy_files(&data(&fleet.place), &data(&other_host), &["store.json", "lock"]);
+        let refused = command(&other_host, "compact");
+        assert!(
+            refused.stderr.contains("is in use by process"),
+            "{}",
+            refused.stderr
+        );
+        terminate(fleet.coordinator_pid().unwrap());
+        fleet.wait_for_coordinator();
+        let megabytes = || postgres.sql("SELECT pg_total_relation_size('roundhouse_blobs') / 1000000");
+        for (words, is_freed) in [("compact --dry-run", false), ("compact", true)] {
+            postgres.sql(EXPIRE);
+            assert_code(&command(&fleet.place, words), 0);
+            let is_cached = data(&fleet.place).join("cache").exists();
+            assert_eq!((megabytes() == "0", !is_cached), (is_freed, is_freed));
+        }
 
-    for keys in ["keys", "other"] {
-        let certificate = format!("cert new --data-dir {keys} --name {}", postgres.address.ip());
-        assert_code(&command(&place, &certificate), 0);
-    }
-    postgres.restart_with_tls(&place.path().join("keys/security/server.pem"));
-    refusal(
-        &format!("--store {url}?sslrootcert=other/security/ca.pem"),
-        1,
-        "invalid peer certificate",
-    );
-    let with_own_ca = format!(
-        "{url}?sslrootcert={}",
-        place.path().join("keys/security/ca.pem").display()
-    );
-    postgres.sql(EXPIRE);
-    spawn(TestDir::new(), (&postgres, &with_own_ca), &[]).wait_for_output(ACTIVE, 1);
-
-    // The first recipe of PostgreSQL's manual is refused, and the printed one works.
-    let mut use_recipe = |recipe: &str| {
+        fleet.restart_coordinator();
+        fleet.join(&["--role", "gen,eval"], &[]);
+        let again = [
+            "submit",
+            "--problems",
+            small.to_str().unwrap(),
+            "--model",
+            "reference",
+        ];
+        assert!(fleet.client(&again).stderr.contains("was submitted before"));
         assert_code(
-            &place.shell(&format!("{recipe} && cat server.crt server.key > server.pem")),
+            &fleet.client(&[&again[..], &["--wait", "--fail-under", "100"]].concat()),
             0,
         );
-        postgres.restart_with_tls(&place.path().join("server.pem"));
-    };
-    let trusted = format!("{url}?sslrootcert={}", place.path().join("server.crt").display());
-    use_recipe("openssl req -new -x509 -nodes -out server.crt -keyout server.key -subj /CN=localhost");
-    let refused = refusal(&format!("--store {trusted}"), 1, "`subjectAltName`");
-    use_recipe(printed_command(&refused, "openssl"));
-    postgres.sql(EXPIRE);
-    let fleet = spawn(TestDir::new(), (&postgres, &trusted), &[]);
-    fleet.wait_for_output(ACTIVE, 1);
-    let encrypted = "SELECT bool_and(ssl) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = 'roundhouse'";
-    assert_eq!(postgres.sql(encrypted), "t");
+    }
+
+    #[test]
+    fn unusable_store_is_named_with_its_cause() {
+        let Some(mut postgres) = PostgresServer::start() else {
+            return;
+        };
+        let (place, url) = (TestDir::new(), postgres.url());
+        let refusal = |flags: &str, code, expected: &str| {
+            let ran = command(&place, &format!("start --listen 127.0.0.1:0 {flags}"));
+            assert_code(&ran, code);
+            assert!(
+                ran.stderr.contains(expected) && !ran.stderr.contains("secret"),
+                "{}",
+                ran.stderr
+            );
+            ran.stderr
+        };
+        fs::write(place.path().join("wrong"), "secret").unwrap();
+        refusal(
+            &format!("--store {url} --store-password-file wrong"),
+            1,
+            "password authentication failed",
+        );
+        refusal(
+            &format!("--store {}", url.replace('@', ":secret@")),
+            2,
+            "contains a password",
+        );
+        refusal(&format!("--store {url}x"), 1, "\"postgresx\" does not exist");
+        refusal(
+            &format!("--store {url}?sslmode=require"),
+            1,
+            "server does not support TLS",
+        );
+        fs::create_dir(place.path().join("embedded")).unwrap();
+        fs::write(place.path().join("embedded/events.jsonl"), "").unwrap();
+        refusal(
+            &format!("--store {url} --data-dir embedded"),
+            1,
+            "without `--store`",
+        );
+
+        // The printed statement grants the missing right.
+        postgres.sql(&format!(
+            "CREATE USER lab PASSWORD '{PASSWORD}'; REVOKE CREATE ON SCHEMA public FROM PUBLIC"
+        ));
+        let as_lab = url.replace("roundhouse@", "lab@");
+        let refused = refusal(&format!("--store {as_lab}"), 1, "lacks a right on the schema");
+        postgres.sql(printed_command(&refused, "GRANT"));
+        spawn(TestDir::new(), (&postgres, &as_lab), &[]).wait_for_output(ACTIVE, 1);
+
+        for keys in ["keys", "other"] {
+            let certificate = format!("cert new --data-dir {keys} --name {}", postgres.address.ip());
+            assert_code(&command(&place, &certificate), 0);
+        }
+        postgres.restart_with_tls(&place.path().join("keys/security/server.pem"));
+        refusal(
+            &format!("--store {url}?sslrootcert=other/security/ca.pem"),
+            1,
+            "invalid peer certificate",
+        );
+        let with_own_ca = format!(
+            "{url}?sslrootcert={}",
+            place.path().join("keys/security/ca.pem").display()
+        );
+        postgres.sql(EXPIRE);
+        spawn(TestDir::new(), (&postgres, &with_own_ca), &[]).wait_for_output(ACTIVE, 1);
+
+        // The first recipe of PostgreSQL's manual is refused, and the printed one works.
+        let mut use_recipe = |recipe: &str| {
+            assert_code(
+                &place.shell(&format!("{recipe} && cat server.crt server.key > server.pem")),
+                0,
+            );
+            postgres.restart_with_tls(&place.path().join("server.pem"));
+        };
+        let trusted = format!("{url}?sslrootcert={}", place.path().join("server.crt").display());
+        use_recipe("openssl req -new -x509 -nodes -out server.crt -keyout server.key -subj /CN=localhost");
+        let refused = refusal(&format!("--store {trusted}"), 1, "`subjectAltName`");
+        use_recipe(printed_command(&refused, "openssl"));
+        postgres.sql(EXPIRE);
+        let fleet = spawn(TestDir::new(), (&postgres, &trusted), &[]);
+        fleet.wait_for_output(ACTIVE, 1);
+        let encrypted = "SELECT bool_and(ssl) FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = 'roundhouse'";
+        assert_eq!(postgres.sql(encrypted), "t");
+    }
 }

@@ -80,7 +80,6 @@ fn generation_worker_stops_despite_pending_tests() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn status_says_that_a_time_limit_has_cut_a_call() {
     let server = ModelServer::start(|_| ScriptedResponse::Hang);
     let endpoint = format!("lab={}", server.url());

@@ -14,7 +14,6 @@ use super::{assert_code, run_dir, write_sums};
 const LARGE_BYTES: usize = 3_200_000;
 
 #[test]
-#[ignore = "slow tier"]
 fn upload_finishes_through_slow_tunnel() {
     let fleet = Fleet::start();
     // Short tests are sent in one request, which cannot be resumed.
@@ -29,28 +28,6 @@ fn upload_finishes_through_slow_tunnel() {
     assert_eq!(fleet.runs().len(), 1);
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn download_finishes_through_slow_tunnel() {
-    let fleet = Fleet::start();
-    let problems = write_sums(&fleet.place, 1);
-    let submit = [
-        "submit",
-        "--problems",
-        problems.to_str().unwrap(),
-        "--model=reference",
-    ];
-    assert_code(&fleet.client(&submit), 0);
-    let original = run_dir(&fleet);
-    fs::write(original.join("large.txt"), vec![b'x'; LARGE_BYTES]).unwrap();
-
-    let fetched = through_tunnel(&fleet, &["fetch", "last", "--output-dir=copies"]);
-
-    assert_code(&fetched, 0);
-    let copy = fleet.place.path().join(fetched.stdout.trim_end());
-    assert_eq!(fs::read(copy.join("large.txt")).unwrap().len(), LARGE_BYTES);
-}
-
 fn through_tunnel(fleet: &Fleet, args: &[&str]) -> ProcessOutput {
     let tunnel = Proxy::in_front_of(fleet.address().trim_start_matches("http://").parse().unwrap());
     tunnel.set(Network::Slow);
@@ -60,4 +37,29 @@ fn through_tunnel(fleet: &Fleet, args: &[&str]) -> ProcessOutput {
         .args(args)
         .arg(format!("--coordinator=http://{}", tunnel.address()));
     ProcessOutput::of(command.output().unwrap())
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn download_finishes_through_slow_tunnel() {
+        let fleet = Fleet::start();
+        let problems = write_sums(&fleet.place, 1);
+        let submit = [
+            "submit",
+            "--problems",
+            problems.to_str().unwrap(),
+            "--model=reference",
+        ];
+        assert_code(&fleet.client(&submit), 0);
+        let original = run_dir(&fleet);
+        fs::write(original.join("large.txt"), vec![b'x'; LARGE_BYTES]).unwrap();
+
+        let fetched = through_tunnel(&fleet, &["fetch", "last", "--output-dir=copies"]);
+
+        assert_code(&fetched, 0);
+        let copy = fleet.place.path().join(fetched.stdout.trim_end());
+        assert_eq!(fs::read(copy.join("large.txt")).unwrap().len(), LARGE_BYTES);
+    }
 }

@@ -28,84 +28,6 @@ def solve(problem):
 ";
 
 #[test]
-#[ignore = "slow tier"]
-fn comparison_cannot_tell_until_worker_is_drained() {
-    let server = server("");
-    let mut fleet = fleet();
-    join(&mut fleet, "judge", "--role eval", &[]);
-    join_generator(&mut fleet, &server, "equipped");
-    join_generator(&mut fleet, &server, "forgotten");
-
-    let first = fleet.client(&words(&format!(
-        "{SUBMIT} --method mine --against-sampling --baseline-samples 2"
-    )));
-    assert_code(&first, 3);
-    let (scores, conclusion) = first.stdout.split_once("We cannot tell").expect(&first.stdout);
-    assert!(
-        scores.contains("On the worker forgotten, the method crashed"),
-        "{scores}"
-    );
-    assert!(conclusion.contains("always crashes on forgotten"), "{conclusion}");
-
-    assert_code(
-        &fleet
-            .place
-            .shell(printed_command(conclusion, "coordinator drain")),
-        0,
-    );
-    let second = fleet
-        .place
-        .shell(printed_command(conclusion, "coordinator submit"));
-    assert_code(&second, 0);
-    assert!(second.stdout.contains("mine scores 100"), "{}", second.stdout);
-    assert!(
-        second.stdout.contains("is better than retrying"),
-        "{}",
-        second.stdout
-    );
-    assert!(!second.stdout.contains("forgotten"), "{}", second.stdout);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn run_stopped_by_crashes_names_the_worker() {
-    let server = server("");
-    let mut fleet = fleet();
-    join(&mut fleet, "judge", "--role eval", &[]);
-    join_generator(&mut fleet, &server, "forgotten");
-    let submit = format!("{SUBMIT} --method mine");
-
-    let first = fleet.client(&words(&submit));
-    assert_code(&first, 3);
-    assert!(first.stdout.contains("forgotten (5 samples)"), "{}", first.stdout);
-    assert_eq!(shown_workers(&fleet), json!({"generation": "forgotten"}));
-
-    join_generator(&mut fleet, &server, "equipped");
-    let drain = printed_command(&first.stdout, "coordinator drain");
-    assert_code(&fleet.client(&words(drain)[1..]), 0);
-    assert_code(
-        &fleet
-            .place
-            .shell(printed_command(&first.stderr, "coordinator retry")),
-        0,
-    );
-    assert_code(&fleet.client(&words(&submit)), 0);
-    assert_eq!(
-        shown_workers(&fleet),
-        json!({"generation": "equipped", "evaluation": "judge"})
-    );
-
-    let shown = fleet
-        .place
-        .shell("coordinator show baseline_outputs/run_* 1")
-        .stdout;
-    assert!(
-        shown.contains("── workers\ngeneration: equipped\nevaluation: judge\n"),
-        "{shown}"
-    );
-}
-
-#[test]
 fn judge_without_a_module_is_named() {
     let server = server("import sortedcontainers, time; time.sleep(0.1)");
     let mut fleet = fleet();
@@ -208,4 +130,84 @@ fn shown_workers(fleet: &Fleet) -> Value {
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn comparison_cannot_tell_until_worker_is_drained() {
+        let server = server("");
+        let mut fleet = fleet();
+        join(&mut fleet, "judge", "--role eval", &[]);
+        join_generator(&mut fleet, &server, "equipped");
+        join_generator(&mut fleet, &server, "forgotten");
+
+        let first = fleet.client(&words(&format!(
+            "{SUBMIT} --method mine --against-sampling --baseline-samples 2"
+        )));
+        assert_code(&first, 3);
+        let (scores, conclusion) = first.stdout.split_once("We cannot tell").expect(&first.stdout);
+        assert!(
+            scores.contains("On the worker forgotten, the method crashed"),
+            "{scores}"
+        );
+        assert!(conclusion.contains("always crashes on forgotten"), "{conclusion}");
+
+        assert_code(
+            &fleet
+                .place
+                .shell(printed_command(conclusion, "coordinator drain")),
+            0,
+        );
+        let second = fleet
+            .place
+            .shell(printed_command(conclusion, "coordinator submit"));
+        assert_code(&second, 0);
+        assert!(second.stdout.contains("mine scores 100"), "{}", second.stdout);
+        assert!(
+            second.stdout.contains("is better than retrying"),
+            "{}",
+            second.stdout
+        );
+        assert!(!second.stdout.contains("forgotten"), "{}", second.stdout);
+    }
+
+    #[test]
+    fn run_stopped_by_crashes_names_the_worker() {
+        let server = server("");
+        let mut fleet = fleet();
+        join(&mut fleet, "judge", "--role eval", &[]);
+        join_generator(&mut fleet, &server, "forgotten");
+        let submit = format!("{SUBMIT} --method mine");
+
+        let first = fleet.client(&words(&submit));
+        assert_code(&first, 3);
+        assert!(first.stdout.contains("forgotten (5 samples)"), "{}", first.stdout);
+        assert_eq!(shown_workers(&fleet), json!({"generation": "forgotten"}));
+
+        join_generator(&mut fleet, &server, "equipped");
+        let drain = printed_command(&first.stdout, "coordinator drain");
+        assert_code(&fleet.client(&words(drain)[1..]), 0);
+        assert_code(
+            &fleet
+                .place
+                .shell(printed_command(&first.stderr, "coordinator retry")),
+            0,
+        );
+        assert_code(&fleet.client(&words(&submit)), 0);
+        assert_eq!(
+            shown_workers(&fleet),
+            json!({"generation": "equipped", "evaluation": "judge"})
+        );
+
+        let shown = fleet
+            .place
+            .shell("coordinator show baseline_outputs/run_* 1")
+            .stdout;
+        assert!(
+            shown.contains("── workers\ngeneration: equipped\nevaluation: judge\n"),
+            "{shown}"
+        );
+    }
 }

@@ -2,11 +2,10 @@
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::monitoring::page;
-use roundhouse_tests::processes::terminate;
+use roundhouse_tests::processes::{KillOnDrop, terminate};
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{TestDir, host, json, wait_until};
 
-use super::readme::KillOnDrop;
 use super::{assert_code, run_dir, text_of, write_sums};
 
 #[test]

@@ -17,27 +17,6 @@ const WARNINGS: [&str; 5] = [
 ];
 
 #[test]
-#[ignore = "slow tier"]
-fn local_run_warns_also_when_finished() {
-    let (place, server) = (place(), server());
-    let run = |flags: &str| {
-        place.coordinator(&words(&format!(
-            "run --quiet --base-url {} {flags}",
-            server.url()
-        )))
-    };
-
-    let first = run(&format!("{FLAGS} --model m"));
-    assert_warns(&(first.stdout + &first.stderr), 1);
-    assert_files_warn(&place);
-    assert_warns(&run(&format!("--resume {}", place.run_dir().display())).stderr, 1);
-
-    for _ in 0..2 {
-        assert_warns(&run(&format!("{FLAGS} --config two.toml")).stderr, 2);
-    }
-}
-
-#[test]
 fn submitted_run_warns_also_when_finished() {
     let server = server();
     let fleet = fleet(&server, "");
@@ -121,4 +100,28 @@ fn assert_files_warn(place: &TestDir) {
         json(&dir.join("summary.json"))["summary"]["warnings"],
         json!([{"kind": "cut_off", "samples": 1}, {"kind": "no_public_tests", "samples": 1}])
     );
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn local_run_warns_also_when_finished() {
+        let (place, server) = (place(), server());
+        let run = |flags: &str| {
+            place.coordinator(&words(&format!(
+                "run --quiet --base-url {} {flags}",
+                server.url()
+            )))
+        };
+
+        let first = run(&format!("{FLAGS} --model m"));
+        assert_warns(&(first.stdout + &first.stderr), 1);
+        assert_files_warn(&place);
+        assert_warns(&run(&format!("--resume {}", place.run_dir().display())).stderr, 1);
+
+        for _ in 0..2 {
+            assert_warns(&run(&format!("{FLAGS} --config two.toml")).stderr, 2);
+        }
+    }
 }

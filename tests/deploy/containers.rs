@@ -79,7 +79,6 @@ fn assert_belongs_to(dir: &Path, user: u32) {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn compose_cluster_completes_run_with_isolation() {
     let Some(stack) = ComposeStack::up(&workspace().join("proto/dataset/bundled/problems.jsonl")) else {
         return;
@@ -197,7 +196,6 @@ fn compare_method(stack: &ComposeStack, conclusion: &str) -> u64 {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn four_evaluation_containers_give_same_results() {
     let Some(stack) = slow_stack() else {
         return;
@@ -253,7 +251,6 @@ fn inject_fault(stack: &ComposeStack, fault: ContainerFault) {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn container_faults_do_not_change_results() {
     let Some(stack) = slow_stack() else {
         return;

@@ -30,7 +30,7 @@ inside() {
       [[ $namespaces == without ]] || check "$1" --quiet --test-threads 1
       check "$2" --quiet judging::hostile
       check "$3" --quiet cheats::only_right_programs_pass
-      [[ $namespaces == without || $account != 0 ]] || check "$3" --quiet --test-threads 1 --include-ignored kernels::
+      [[ $namespaces == without || $account != 0 ]] || check "$3" --quiet --test-threads 1 kernels::
     done
   done
   [[ ${#failed[@]} == 0 ]] || fail "these checks failed:$(printf '\n  %s' "${failed[@]}")" "their output is above"
@@ -42,9 +42,9 @@ if [[ ${1:-} == --inside ]]; then
 fi
 
 [[ $# != 0 ]] || set -- bullseye bookworm
-built="$(cargo build --workspace --locked --tests --bins --message-format json-render-diagnostics)"
+built="$(cargo build --workspace --locked --test '*' --bins --message-format json-render-diagnostics)"
 programs=()
-for source in worker/sandbox/tests/sandbox/main.rs worker/tests/main.rs tests/main.rs; do
+for source in worker/sandbox/tests/sandbox/main.rs worker/tests/main.rs tests/gate.rs; do
   programs+=("$(grep -F "\"$PWD/$source\"" <<<"$built" | grep -oP '"executable":"\K[^"]*')")
 done
 # Emulation is too slow for unoptimised programs.

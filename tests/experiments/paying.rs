@@ -20,31 +20,6 @@ fn runs_under_one_name_share_samples() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn new_experiment_points_to_its_neighbour() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let lab = Lab::start();
-    write(&lab.fleet.place, "paper.toml", "method = 'direct'\nlimit = 1");
-
-    for command in both_back_ends(&lab) {
-        let stderr = |flags: &str| command(&format!("--config paper.toml {flags}")).stderr;
-        stderr("--name first");
-
-        assert_has(&stderr("--dry-run"), "`--name first`");
-        for flags in ["--name first", "--name fresh-1", "--new", "--temperature 0.9"] {
-            assert!(
-                !stderr(&format!("--dry-run {flags}")).contains("`--name first`"),
-                "{flags}"
-            );
-        }
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn direct_row_shares_the_baseline() {
     if !has_sandbox() {
         return;
@@ -74,23 +49,6 @@ fn direct_row_shares_the_baseline() {
     }
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn hint_judges_failed_imports_again() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let lab = Lab::start();
-    let command = "submit --problems p.jsonl --model importer --method direct --subset 2 --wait";
-    lab.client(command);
-
-    let judged = lab.follow(&lab.client(command), "to judge its answers again");
-
-    assert_has(&judged.stdout, "(0/2)");
-    assert_eq!((lab.fleet.runs().len(), lab.model.calls("Double")), (2, 2));
-}
-
 type Command<'a> = Box<dyn Fn(&str) -> ProcessOutput + 'a>;
 
 /// Returns `run` and `submit --wait`.
@@ -99,4 +57,47 @@ fn both_back_ends(lab: &Lab) -> [Command<'_>; 2] {
         Box::new(|flags| lab.model.run(&lab.fleet.place, &format!("--model m {flags}"))),
         Box::new(|flags| lab.submit(&format!("--wait {flags}"))),
     ]
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn new_experiment_points_to_its_neighbour() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let lab = Lab::start();
+        write(&lab.fleet.place, "paper.toml", "method = 'direct'\nlimit = 1");
+
+        for command in both_back_ends(&lab) {
+            let stderr = |flags: &str| command(&format!("--config paper.toml {flags}")).stderr;
+            stderr("--name first");
+
+            assert_has(&stderr("--dry-run"), "`--name first`");
+            for flags in ["--name first", "--name fresh-1", "--new", "--temperature 0.9"] {
+                assert!(
+                    !stderr(&format!("--dry-run {flags}")).contains("`--name first`"),
+                    "{flags}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn hint_judges_failed_imports_again() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let lab = Lab::start();
+        let command = "submit --problems p.jsonl --model importer --method direct --subset 2 --wait";
+        lab.client(command);
+
+        let judged = lab.follow(&lab.client(command), "to judge its answers again");
+
+        assert_has(&judged.stdout, "(0/2)");
+        assert_eq!((lab.fleet.runs().len(), lab.model.calls("Double")), (2, 2));
+    }
 }

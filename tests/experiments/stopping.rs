@@ -40,28 +40,6 @@ fn name_stands_for_the_callers_runs() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn hint_stops_the_whole_earlier_comparison() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let lab = Lab::start();
-    lab.model.hold();
-    lab.submit(PAPER);
-    lab.model.await_first_call();
-
-    let corrected = lab.submit(&format!("{PAPER} --limit 1"));
-    let cancelled = lab.follow(&corrected, "no longer need");
-    lab.model.release();
-    lab.fleet.wait_for_rest();
-
-    assert_eq!(cancelled.stdout.matches(" cancelled").count(), 2);
-    assert_eq!(lab.model.calls("Double"), 1 + 4);
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn later_budget_covers_earlier_and_deleted_runs() {
     if !has_sandbox() {
         return;
@@ -98,42 +76,6 @@ fn later_budget_covers_earlier_and_deleted_runs() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn higher_budget_leaves_enlarged_runs_paused() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let lab = Lab::start();
-    for (flags, calls) in [
-        ("--limit 2 --budget-tokens 1", 1),
-        ("--limit 3 --budget-tokens 2", 1),
-    ] {
-        lab.submit(&format!(
-            "--method mine --against-sampling --baseline-samples 2 --name paper {flags}"
-        ));
-        lab.fleet.wait_for_rest();
-        assert_eq!(lab.model.calls("Double"), calls, "{flags}");
-    }
-
-    let resumed = lab.client("resume paper --budget-tokens 1000000");
-    lab.await_status("paper", "concluded");
-    lab.fleet.wait_for_rest();
-
-    assert_has(&resumed.stderr, "these runs stay paused");
-    let status = lab.client("status paper");
-    let paused_line = |stderr: &str| {
-        stderr
-            .lines()
-            .find(|line| line.contains("stay paused"))
-            .map(str::to_owned)
-    };
-    assert_eq!(paused_line(&status.stderr), paused_line(&resumed.stderr));
-    assert_eq!(lab.model.calls("Double"), 3 + 3 * 2);
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn stopped_run_takes_the_samples_of_a_larger_one() {
     if !has_sandbox() {
         return;
@@ -163,92 +105,6 @@ fn stopped_run_takes_the_samples_of_a_larger_one() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn run_that_a_smaller_one_has_overtaken_stays_paused() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let lab = Lab::start();
-    let submit = |flags: &str| {
-        lab.submit(&format!("--method direct --name paper {flags}"));
-        lab.fleet.wait_for_rest();
-        lab.model.calls("Double")
-    };
-    assert_eq!(submit("--limit 3 --budget-tokens 1"), 1);
-    let larger = lab.fleet.runs()[0]["run"].as_str().unwrap().to_owned();
-    let calls = submit("--limit 2 --budget-tokens 1000000");
-    assert_eq!(calls, 2);
-
-    let resumed = lab.client_of("anna", "resume paper --budget-tokens 2000000");
-    lab.fleet.wait_for_rest();
-    assert_has(&resumed.stderr, "repeat its `submit` command");
-    assert_eq!(lab.model.calls("Double"), 2);
-    assert_eq!(submit("--limit 3 --budget-tokens 2000000"), 3);
-
-    let by_id = lab.client(&format!("resume {larger} --budget-tokens 3000000"));
-    assert_has(&by_id.stderr, "may pay for answers");
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn overtaken_run_keeps_its_users_pause() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let lab = Lab::start();
-    let submit = |limit: u32| {
-        lab.submit(&format!("--method direct --name paper --limit {limit}"));
-    };
-    let calls_at_rest = || {
-        lab.fleet.wait_for_rest();
-        lab.model.calls("Double")
-    };
-    lab.model.hold();
-    submit(4);
-    lab.model.await_first_call();
-    lab.client("pause paper");
-    lab.model.release();
-    assert_eq!(calls_at_rest(), 1);
-    submit(3);
-    assert_eq!(calls_at_rest(), 3);
-
-    let resumed = lab.client_of("anna", "resume paper");
-    assert_has(&resumed.stderr, "repeat its `submit` command");
-    assert_eq!(calls_at_rest(), 3);
-
-    submit(4);
-    assert_eq!(calls_at_rest(), 4);
-    lab.client_of("anna", "resume paper");
-    assert_eq!(calls_at_rest(), 4);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn repeated_command_leaves_a_paused_experiment_alone() {
-    if !has_sandbox() {
-        return;
-    }
-
-    // The later run is paused too, or has only copied a sample.
-    for (later, calls) in [("--limit 4 --budget-tokens 2", 2), ("--limit 1", 1)] {
-        let lab = Lab::start();
-        let submit = |flags: &str| {
-            lab.submit(&format!("--method direct --name paper {flags}"));
-            lab.fleet.wait_for_rest();
-            (lab.fleet.runs().len(), lab.model.calls("Double"))
-        };
-        submit("--limit 3 --budget-tokens 1");
-        assert_eq!(submit(later), (2, calls), "{later}");
-
-        lab.client("pause paper");
-        assert_eq!(submit("--limit 3 --budget-tokens 1000000"), (2, calls), "{later}");
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn finished_experiment_takes_a_new_budget() {
     if !has_sandbox() {
         return;
@@ -266,7 +122,6 @@ fn finished_experiment_takes_a_new_budget() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn failing_model_leaves_its_slot_to_another() {
     if !has_sandbox() {
         return;
@@ -287,33 +142,6 @@ fn failing_model_leaves_its_slot_to_another() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn runs_outside_the_budget_say_so() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let lab = Lab::start();
-    lab.submit(&format!("{PAPER} --limit 1 --price 1,1 --budget 5 --wait"));
-    lab.model.hold();
-
-    let unpriced = lab.client(&format!(
-        "submit --problems p.jsonl --model other {PAPER} --limit 1"
-    ));
-    assert_has(
-        &unpriced.stderr,
-        "budget in dollars does not limit the runs of `other`",
-    );
-    assert_has(
-        &lab.submit("--method direct --name paper").stderr,
-        "does not share the budget of the experiment `paper`",
-    );
-    assert_eq!(lab.client_of("anna", "resume paper --budget 9").code, Some(2));
-    lab.model.release();
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn only_the_experiments_own_commands_set_its_budget() {
     if !has_sandbox() {
         return;
@@ -333,4 +161,169 @@ fn only_the_experiments_own_commands_set_its_budget() {
     lab.fleet.wait_for_rest();
 
     assert_eq!(lab.fleet.runs()[0]["calls_n"], 1);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn hint_stops_the_whole_earlier_comparison() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let lab = Lab::start();
+        lab.model.hold();
+        lab.submit(PAPER);
+        lab.model.await_first_call();
+
+        let corrected = lab.submit(&format!("{PAPER} --limit 1"));
+        let cancelled = lab.follow(&corrected, "no longer need");
+        lab.model.release();
+        lab.fleet.wait_for_rest();
+
+        assert_eq!(cancelled.stdout.matches(" cancelled").count(), 2);
+        assert_eq!(lab.model.calls("Double"), 1 + 4);
+    }
+
+    #[test]
+    fn higher_budget_leaves_enlarged_runs_paused() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let lab = Lab::start();
+        for (flags, calls) in [
+            ("--limit 2 --budget-tokens 1", 1),
+            ("--limit 3 --budget-tokens 2", 1),
+        ] {
+            lab.submit(&format!(
+                "--method mine --against-sampling --baseline-samples 2 --name paper {flags}"
+            ));
+            lab.fleet.wait_for_rest();
+            assert_eq!(lab.model.calls("Double"), calls, "{flags}");
+        }
+
+        let resumed = lab.client("resume paper --budget-tokens 1000000");
+        lab.await_status("paper", "concluded");
+        lab.fleet.wait_for_rest();
+
+        assert_has(&resumed.stderr, "these runs stay paused");
+        let status = lab.client("status paper");
+        let paused_line = |stderr: &str| {
+            stderr
+                .lines()
+                .find(|line| line.contains("stay paused"))
+                .map(str::to_owned)
+        };
+        assert_eq!(paused_line(&status.stderr), paused_line(&resumed.stderr));
+        assert_eq!(lab.model.calls("Double"), 3 + 3 * 2);
+    }
+
+    #[test]
+    fn run_that_a_smaller_one_has_overtaken_stays_paused() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let lab = Lab::start();
+        let submit = |flags: &str| {
+            lab.submit(&format!("--method direct --name paper {flags}"));
+            lab.fleet.wait_for_rest();
+            lab.model.calls("Double")
+        };
+        assert_eq!(submit("--limit 3 --budget-tokens 1"), 1);
+        let larger = lab.fleet.runs()[0]["run"].as_str().unwrap().to_owned();
+        let calls = submit("--limit 2 --budget-tokens 1000000");
+        assert_eq!(calls, 2);
+
+        let resumed = lab.client_of("anna", "resume paper --budget-tokens 2000000");
+        lab.fleet.wait_for_rest();
+        assert_has(&resumed.stderr, "repeat its `submit` command");
+        assert_eq!(lab.model.calls("Double"), 2);
+        assert_eq!(submit("--limit 3 --budget-tokens 2000000"), 3);
+
+        let by_id = lab.client(&format!("resume {larger} --budget-tokens 3000000"));
+        assert_has(&by_id.stderr, "may pay for answers");
+    }
+
+    #[test]
+    fn overtaken_run_keeps_its_users_pause() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let lab = Lab::start();
+        let submit = |limit: u32| {
+            lab.submit(&format!("--method direct --name paper --limit {limit}"));
+        };
+        let calls_at_rest = || {
+            lab.fleet.wait_for_rest();
+            lab.model.calls("Double")
+        };
+        lab.model.hold();
+        submit(4);
+        lab.model.await_first_call();
+        lab.client("pause paper");
+        lab.model.release();
+        assert_eq!(calls_at_rest(), 1);
+        submit(3);
+        assert_eq!(calls_at_rest(), 3);
+
+        let resumed = lab.client_of("anna", "resume paper");
+        assert_has(&resumed.stderr, "repeat its `submit` command");
+        assert_eq!(calls_at_rest(), 3);
+
+        submit(4);
+        assert_eq!(calls_at_rest(), 4);
+        lab.client_of("anna", "resume paper");
+        assert_eq!(calls_at_rest(), 4);
+    }
+
+    #[test]
+    fn repeated_command_leaves_a_paused_experiment_alone() {
+        if !has_sandbox() {
+            return;
+        }
+
+        // The later run is paused too, or has only copied a sample.
+        for (later, calls) in [("--limit 4 --budget-tokens 2", 2), ("--limit 1", 1)] {
+            let lab = Lab::start();
+            let submit = |flags: &str| {
+                lab.submit(&format!("--method direct --name paper {flags}"));
+                lab.fleet.wait_for_rest();
+                (lab.fleet.runs().len(), lab.model.calls("Double"))
+            };
+            submit("--limit 3 --budget-tokens 1");
+            assert_eq!(submit(later), (2, calls), "{later}");
+
+            lab.client("pause paper");
+            assert_eq!(submit("--limit 3 --budget-tokens 1000000"), (2, calls), "{later}");
+        }
+    }
+
+    #[test]
+    fn runs_outside_the_budget_say_so() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let lab = Lab::start();
+        lab.submit(&format!("{PAPER} --limit 1 --price 1,1 --budget 5 --wait"));
+        lab.model.hold();
+
+        let unpriced = lab.client(&format!(
+            "submit --problems p.jsonl --model other {PAPER} --limit 1"
+        ));
+        assert_has(
+            &unpriced.stderr,
+            "budget in dollars does not limit the runs of `other`",
+        );
+        assert_has(
+            &lab.submit("--method direct --name paper").stderr,
+            "does not share the budget of the experiment `paper`",
+        );
+        assert_eq!(lab.client_of("anna", "resume paper --budget 9").code, Some(2));
+        lab.model.release();
+    }
 }

@@ -107,7 +107,6 @@ fn downloaded_problems_are_checked_before_serving() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn worker_without_any_sandbox_is_not_restarted() {
     let Some(place) = place() else { return };
     let command = "coordinator run --model reference --limit 1";

@@ -97,15 +97,18 @@ fn project_around_tmpdir_does_not_affect_node() {
     }
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn java_can_create_temporary_files() {
-    let program = r#"class Main { public static void main(String[] a) throws Exception {
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn java_can_create_temporary_files() {
+        let program = r#"class Main { public static void main(String[] a) throws Exception {
         System.out.println(java.io.File.createTempFile("own", null).exists() ? 1 : 0);
     } }"#;
 
-    if host::has_program(Need::COMPILERS, "/usr/bin/javac") {
-        assert_passes_in_tmpdir("java", "unshare", program);
-        assert_passes_in_tmpdir("java", "''", program);
+        if host::has_program(Need::COMPILERS, "/usr/bin/javac") {
+            assert_passes_in_tmpdir("java", "unshare", program);
+            assert_passes_in_tmpdir("java", "''", program);
+        }
     }
 }

@@ -14,17 +14,6 @@ use super::researcher::Researcher;
 const METHOD: &str = "--model m --method=mine.py:solve --subset=2 --method-arg=drafts=3";
 
 #[test]
-#[ignore = "slow tier"]
-fn edit_during_a_run_on_this_machine() {
-    let model = MockModel::start(&vendors::PLAIN, None);
-    let mut researcher = Researcher::new(&format!("run --base-url {} {METHOD}", model.url()), "");
-
-    let dirs = [researcher.project().to_owned()];
-    edit_and_undo(&mut researcher, &model, &dirs);
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn edit_during_a_run_on_a_fleet() {
     let model = MockModel::start(&vendors::PLAIN, None);
     let (fleet, mut researcher) = on_a_fleet(&model);
@@ -33,7 +22,6 @@ fn edit_during_a_run_on_a_fleet() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn cancelled_experiment_spends_no_more() {
     let model = MockModel::start(&vendors::PLAIN, None);
     let (mut fleet, mut researcher) = on_a_fleet(&model);
@@ -101,5 +89,18 @@ fn edit_and_undo(researcher: &mut Researcher, model: &MockModel, dirs: &[PathBuf
 fn replace_in_prompts(dirs: &[PathBuf], old: &str, new: &str) {
     for path in dirs.iter().map(|dir| dir.join("prompts.py")) {
         fs::write(&path, fs::read_to_string(&path).unwrap().replace(old, new)).unwrap();
+    }
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn edit_during_a_run_on_this_machine() {
+        let model = MockModel::start(&vendors::PLAIN, None);
+        let mut researcher = Researcher::new(&format!("run --base-url {} {METHOD}", model.url()), "");
+
+        let dirs = [researcher.project().to_owned()];
+        edit_and_undo(&mut researcher, &model, &dirs);
     }
 }

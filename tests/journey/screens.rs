@@ -20,33 +20,36 @@ s/ and 1 call without a token count//
 /estimate after /d
 ";
 
-#[test]
-#[ignore = "slow tier"]
-fn journey_on_a_terminal() {
-    let model = MockModel::start(&vendors::PLAIN, None);
-    let command = format!("run --base-url {} --model {}", model.url(), vendors::PLAIN.model);
-    let mut researcher = Researcher::new(&command, "sk-of-the-journey");
-    researcher.has_terminal = true;
+mod sweeps {
+    use super::*;
 
-    let mut screens = String::new();
-    for step in JOURNEY {
-        researcher.apply(step.changes);
-        screens += &format!("## {}\n\n", step.name);
+    #[test]
+    fn journey_on_a_terminal() {
+        let model = MockModel::start(&vendors::PLAIN, None);
+        let command = format!("run --base-url {} --model {}", model.url(), vendors::PLAIN.model);
+        let mut researcher = Researcher::new(&command, "sk-of-the-journey");
+        researcher.has_terminal = true;
 
-        // What a killed command has printed depends on the moment.
-        if matches!(step.end, End::Killed) {
-            model.hold_after(step.bill.total());
-            researcher.run_and_kill(|_| model.account().held > 0);
-        } else {
-            screens += &steady_lines(&researcher.run().text).join("\n");
-            screens += "\n\n";
+        let mut screens = String::new();
+        for step in JOURNEY {
+            researcher.apply(step.changes);
+            screens += &format!("## {}\n\n", step.name);
+
+            // What a killed command has printed depends on the moment.
+            if matches!(step.end, End::Killed) {
+                model.hold_after(step.bill.total());
+                researcher.run_and_kill(|_| model.account().held > 0);
+            } else {
+                screens += &steady_lines(&researcher.run().text).join("\n");
+                screens += "\n\n";
+            }
         }
-    }
 
-    let place = TestDir::new();
-    std::fs::write(place.path().join("screens"), screens).unwrap();
-    let screens = place.shell(&format!("sed -E '{MASKS}' screens")).stdout;
-    insta::with_settings!({ prepend_module_to_snapshot => false }, {
-        insta::assert_snapshot!(screens);
-    });
+        let place = TestDir::new();
+        std::fs::write(place.path().join("screens"), screens).unwrap();
+        let screens = place.shell(&format!("sed -E '{MASKS}' screens")).stdout;
+        insta::with_settings!({ prepend_module_to_snapshot => false }, {
+            insta::assert_snapshot!(screens);
+        });
+    }
 }

@@ -13,7 +13,6 @@ fn text<'a>(row: &'a Value, key: &str) -> &'a str {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn completions_match_published_verdicts() {
     let Some(shared) = shared() else {
         return;

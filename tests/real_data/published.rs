@@ -35,25 +35,11 @@ fn rows_with_published_verdicts(shared: &Path, name: &str, problems_n: u64) -> u
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn python_answers_match_published_verdicts() {
     if let Some(shared) = shared().filter(|_| has_sandbox()) {
         assert_eq!(rows_with_published_verdicts(&shared, "cruxeval", 2), 2);
         // Some of the published answers import numpy, but none of those selected here do.
         assert_eq!(rows_with_published_verdicts(&shared, "livecodebench", 6), 2);
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn humanevalpack_verdicts_match_in_six_languages() {
-    let has_compilers = || {
-        ["g++", "go", "javac", "node"]
-            .iter()
-            .all(|name| has_program(Need::COMPILERS, name))
-    };
-    if let Some(shared) = shared().filter(|_| has_sandbox() && has_compilers()) {
-        assert_eq!(rows_with_published_verdicts(&shared, "humanevalpack", 2), 6);
     }
 }
 
@@ -67,4 +53,20 @@ fn repaired_python_programs_pass() {
         "run --benchmark humanevalpack:python-repair --model reference --ids Python/0,Python/32 --problems";
     let ran = TestDir::new().coordinator(&Vec::from_iter(words.split(' ').chain(problems.to_str())));
     assert!(ran.stdout.contains("Pass@1: 100.00% (2/2)"), "{ran:#?}");
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn humanevalpack_verdicts_match_in_six_languages() {
+        let has_compilers = || {
+            ["g++", "go", "javac", "node"]
+                .iter()
+                .all(|name| has_program(Need::COMPILERS, name))
+        };
+        if let Some(shared) = shared().filter(|_| has_sandbox() && has_compilers()) {
+            assert_eq!(rows_with_published_verdicts(&shared, "humanevalpack", 2), 6);
+        }
+    }
 }

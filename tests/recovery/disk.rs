@@ -9,16 +9,14 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use roundhouse_tests::cluster::write_sums;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::processes::{children, terminate};
-use roundhouse_tests::run_outcome::{assert_calls_are_unique, run_outcome};
+use roundhouse_tests::run_outcome::{assert_calls_are_unique, rounds, run_outcome, undisturbed};
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::small_disk::SmallDisk;
 use roundhouse_tests::{TestDir, coordinator, runs, wait_until};
-
-use super::undisturbed;
-use crate::cluster::write_sums;
 
 /// A script that mounts a disk at `$1` with the options `$2`. If `$4` is set, the disk is remounted with those options.
 /// The script then runs the remaining arguments as a command. If `$3` is set, the disk's contents are finally copied
@@ -125,7 +123,6 @@ fn start(mut command: Command, stderr_path: &Path) -> Child {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn run_waits_while_state_disk_is_full() {
     let Some(namespace) = namespace() else {
         return;
@@ -148,7 +145,7 @@ fn run_waits_while_state_disk_is_full() {
     wait_until("a round has ended", || {
         runs(&outputs)
             .first()
-            .is_some_and(|run| !super::rounds(&outputs.join(run)).is_empty())
+            .is_some_and(|run| !rounds(&outputs.join(run)).is_empty())
     });
     let filler = fill(&disk.seen_by(&run));
     wait_until("the console reports that nothing can be stored", || {
@@ -246,7 +243,7 @@ fn run_on_a_full_disk_answers_a_signal() {
     wait_until("a round has ended", || {
         runs(&outputs)
             .first()
-            .is_some_and(|run| !super::rounds(&outputs.join(run)).is_empty())
+            .is_some_and(|run| !rounds(&outputs.join(run)).is_empty())
     });
     fill(&disk.seen_by(&run));
     wait_until("the console names the full disk", || {
@@ -262,7 +259,6 @@ fn run_on_a_full_disk_answers_a_signal() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn run_waits_while_output_disk_is_full() {
     let Some(namespace) = namespace() else {
         return;
@@ -292,7 +288,7 @@ fn run_waits_while_output_disk_is_full() {
     wait_until("a round has ended", || {
         runs(&outputs)
             .first()
-            .is_some_and(|run| !super::rounds(&outputs.join(run)).is_empty())
+            .is_some_and(|run| !rounds(&outputs.join(run)).is_empty())
     });
     let filler = fill(&outputs);
     wait_until("the console reports that files cannot be written", || {

@@ -63,7 +63,6 @@ fn in_state(run_dir: &Path, starts_with: &str) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn repair_preserves_report_after_any_damage() {
     let place = TestDir::new();
     let (run_dir, report) = completed_run(&place);
@@ -101,7 +100,6 @@ fn repair_preserves_report_after_any_damage() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn interrupted_repair_can_be_repeated() {
     for point in ["replace.aside:1", "replace.rename:1", "replace.remove:1"] {
         let place = TestDir::new();
@@ -120,7 +118,6 @@ fn interrupted_repair_can_be_repeated() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn compaction_preserves_report_even_if_interrupted() {
     for point in ["", "replace.aside:1", "replace.rename:1", "replace.remove:1"] {
         let place = TestDir::new();

@@ -14,12 +14,10 @@ use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::ModelServer;
 use roundhouse_tests::model_server::sessions::answering_sessions;
 use roundhouse_tests::processes::{is_alive, tree};
-use roundhouse_tests::run_outcome::{RunOutcome, assert_calls_are_unique, run_outcome};
+use roundhouse_tests::run_outcome::{RunOutcome, assert_calls_are_unique, rounds, run_outcome};
 use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, runs, wait_until};
 use rustix::process::Signal;
-
-use super::rounds;
 
 const RUN: [&str; 6] = ["run", "--model", "reference", "--limit", "2", "--workers=2"];
 const FAILPOINT: &str = "ROUNDHOUSE_FAILPOINT";
@@ -73,7 +71,6 @@ fn finished(run_dir: &Path) -> Vec<(PathBuf, Vec<u8>, std::time::SystemTime)> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn run_resumes_after_crash_at_any_step() {
     let (expected, counts) = undisturbed();
     let names: Vec<&str> = counts.keys().map(String::as_str).collect();
@@ -155,7 +152,6 @@ fn assert_code(ran: &ProcessOutput, code: i32, point: &str) {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn submission_is_accepted_once_despite_crash() {
     let (expected, _) = undisturbed();
     for point in [
@@ -191,7 +187,6 @@ fn only_nonempty_run(outputs: &Path) -> PathBuf {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn deletion_is_atomic_despite_crash() {
     let (mut fleet, mut deleted_n) = (Fleet::start(), 0);
     for (point, is_begun) in [
@@ -269,7 +264,6 @@ fn submit_bundled(fleet: &Fleet) -> std::process::Child {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn crashes_never_repeat_calls_or_lose_workers() {
     let server = ModelServer::start(answering_sessions());
     let (fleet, _) = serving(&server);

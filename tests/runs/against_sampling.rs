@@ -6,10 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 const FLAGS: &str = "--problems p.jsonl --model m --price 1000,1000 --sequential --against-sampling";
 
@@ -108,7 +106,6 @@ fn results_file_has_the_run_of_the_method() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn larger_baseline_pays_only_for_new_samples() {
     let (place, server) = prepared();
     let url = server.url();
@@ -205,28 +202,6 @@ fn larger_baseline_pays_only_for_new_samples() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn smaller_baseline_takes_the_samples_that_exist() {
-    let (place, server) = prepared();
-    let command = format!("run {FLAGS} --method self-repair --base-url {}", server.url());
-    let run = |flags: &str, code, part| {
-        ran(&place, &format!("{command} {flags}"), code, part);
-        sample_calls(&server)
-    };
-    let plain_n = run("--budget-tokens 700", 3, "did not finish") - 1;
-    assert!(
-        (3..8).contains(&plain_n),
-        "the budget allowed {plain_n} plain samples"
-    );
-    assert_eq!(run("--baseline-samples 2", 0, "at that cost"), 1 + plain_n);
-    assert_eq!(run("--baseline-samples 9", 0, "at that cost"), 10);
-    assert_eq!(
-        run("--baseline-samples 8 --dry-run", 0, "which costs nothing"),
-        10
-    );
-}
-
-#[test]
 fn one_sample_costs_the_same_in_any_run() {
     let (place, server) = prepared();
     let flags = "--method direct --temperature 0.8 --baseline-samples 4 --answers cache --output-dir out";
@@ -264,7 +239,6 @@ fn one_sample_costs_the_same_in_any_run() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn methods_share_a_baseline_on_a_fleet() {
     let ((place, server), mut fleet) = (prepared(), Fleet::start());
     fs::write(
@@ -293,6 +267,31 @@ fn methods_share_a_baseline_on_a_fleet() {
             (Some(0), calls_n, 2),
             "{}",
             ran.stderr
+        );
+    }
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn smaller_baseline_takes_the_samples_that_exist() {
+        let (place, server) = prepared();
+        let command = format!("run {FLAGS} --method self-repair --base-url {}", server.url());
+        let run = |flags: &str, code, part| {
+            ran(&place, &format!("{command} {flags}"), code, part);
+            sample_calls(&server)
+        };
+        let plain_n = run("--budget-tokens 700", 3, "did not finish") - 1;
+        assert!(
+            (3..8).contains(&plain_n),
+            "the budget allowed {plain_n} plain samples"
+        );
+        assert_eq!(run("--baseline-samples 2", 0, "at that cost"), 1 + plain_n);
+        assert_eq!(run("--baseline-samples 9", 0, "at that cost"), 10);
+        assert_eq!(
+            run("--baseline-samples 8 --dry-run", 0, "which costs nothing"),
+            10
         );
     }
 }

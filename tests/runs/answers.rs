@@ -3,10 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use roundhouse_tests::{TestDir, json};
+use roundhouse_tests::{TestDir, json, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 /// Creates a test directory with one problem in `problems.jsonl`.
 fn place() -> TestDir {

@@ -107,7 +107,6 @@ fn column(summary: &Value, key: &str) -> Value {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn each_api_reports_usage_despite_faults() {
     for &api in ApiFormat::VARIANTS {
         let calls = AtomicUsize::new(0);
@@ -192,7 +191,6 @@ fn each_api_reports_usage_despite_faults() {
 
 /// The other tests use streaming, so this one covers non-streaming responses.
 #[test]
-#[ignore = "slow tier"]
 fn resume_keeps_api_and_skips_finished_calls() {
     for &api in ApiFormat::VARIANTS {
         let calls = AtomicUsize::new(0);
@@ -231,7 +229,6 @@ fn resume_keeps_api_and_skips_finished_calls() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn parameters_use_the_form_each_api_documents() {
     let usage = json!({"include_usage": true});
     for (api, path, seeds, expected) in [

@@ -82,7 +82,6 @@ fn human_eval_row() -> Value {
 const EVALUATE: &str = "evaluate --samples s.json --partial --lang en --benchmark";
 
 #[test]
-#[ignore = "slow tier"]
 fn benchmark_is_downloaded_once_and_reported() {
     let (place, hub) = release();
     let evaluate = format!("{EVALUATE} livecodebench:v2");
@@ -128,7 +127,6 @@ fn benchmark_is_downloaded_once_and_reported() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn cache_filled_by_hf_download_works_offline() {
     const REPOSITORY: &str = "nuprl/MultiPL-E";
     let (place, hub) = (TestDir::new(), MockHub::start());

@@ -130,7 +130,6 @@ fn interactor_defers_verdict_to_checker() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn code_contests_plus_uses_its_checkers() {
     let Some(place) = super::languages::place() else {
         return;

@@ -4,16 +4,12 @@ mod caches;
 mod paper;
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
-use std::process::Stdio;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::monitoring::page;
-use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, entries};
+use roundhouse_tests::monitoring::viewed;
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, entries, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 const FLAGS: &str = "--problems p.jsonl --model m --against-sampling --baseline-samples 2 --lang en";
 const EXPERIMENT: &str = "baseline_outputs/against-sampling_m";
@@ -72,24 +68,6 @@ fn run_dir(place: &TestDir, part: &str) -> String {
     let names = entries(&place.path().join(EXPERIMENT));
     let name = names.iter().find(|name| name.contains(part)).unwrap();
     format!("{EXPERIMENT}/{name}")
-}
-
-pub(super) fn viewed(place: &TestDir, addresses: &[String]) -> Vec<String> {
-    let mut view = place.command(&coordinator());
-    view.args(["view", "-q", "--listen", "127.0.0.1:0"])
-        .stdout(Stdio::piped());
-    let mut view = view.spawn().unwrap();
-    let mut site = String::new();
-    BufReader::new(view.stdout.as_mut().unwrap())
-        .read_line(&mut site)
-        .unwrap();
-    let host = site.trim().split('/').nth(2).unwrap();
-
-    let pages: Vec<_> = addresses.iter().map(|address| page(host, address).1).collect();
-    view.kill().unwrap();
-    view.wait().unwrap();
-
-    pages
 }
 
 /// Runs the command in the last line.
@@ -161,51 +139,6 @@ fn assert_pages_have_no_console_marks(place: &TestDir, method: &str, baseline: &
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn second_version_is_exploratory_until_confirmed() {
-    let (place, server) = prepared(4);
-    run_method(&place, &server, "2");
-    let second = run_method(&place, &server, "1");
-    assert!(
-        second.contains("exploratory, because you tried 1 other version"),
-        "{second}"
-    );
-
-    // This is what happens if a worker has the cache, which no flag of the client can bypass.
-    let flags = format!(
-        "--method mine.py:solve --answers cache --name cached --base-url {}",
-        server.url()
-    );
-    let cached = printed(&place, &format!("run {FLAGS} {flags}"));
-    assert!(
-        cached.contains("exploratory, because its answers are those of an earlier run"),
-        "{cached}"
-    );
-
-    let calls_before = server.requests().len();
-    let confirmed = follow_advice(&place, &second);
-    assert!(confirmed.contains(BETTER), "{confirmed}");
-    assert!(
-        server.requests().len() > calls_before + 20,
-        "both sides are drawn again"
-    );
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn suggested_command_settles_too_few_tries() {
-    let (place, server) = prepared(0);
-    let undecided = run_method(&place, &server, "4");
-    assert!(
-        undecided.contains("further tries could remove its lead"),
-        "{undecided}"
-    );
-
-    let settled = follow_advice(&place, &undecided);
-    assert!(settled.contains(BETTER), "{settled}");
-}
-
-#[test]
 fn fleet_counts_earlier_methods_and_saves_each_conclusion() {
     let (place, server) = prepared(4);
     let mut fleet = Fleet::start();
@@ -253,43 +186,89 @@ fn fleet_counts_earlier_methods_and_saves_each_conclusion() {
     );
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn later_price_and_number_of_methods_count_everywhere() {
-    let (place, server) = prepared(4);
-    fs::write(
-        place.path().join("e.toml"),
-        "method = ['chain-of-thought', 'self-repair']",
-    )
-    .unwrap();
-    let command = format!(
-        "run {FLAGS} --config e.toml --name against-sampling_m --limit 2 --samples 2 --base-url {}",
-        server.url()
-    );
-    printed(&place, &command);
-    printed(&place, &format!("{command} --price 1000,1000"));
+mod sweeps {
+    use super::*;
 
-    let [method, baseline] = ["chain", "_direct_"].map(|part| run_dir(&place, part));
-    let saved = fs::read_to_string(place.path().join(&method).join("conclusion.txt")).unwrap();
-    let compared = printed(&place, &format!("compare {baseline} {method}"));
-    assert!(compared.ends_with(&saved), "{compared}{saved}");
+    #[test]
+    fn second_version_is_exploratory_until_confirmed() {
+        let (place, server) = prepared(4);
+        run_method(&place, &server, "2");
+        let second = run_method(&place, &server, "1");
+        assert!(
+            second.contains("exploratory, because you tried 1 other version"),
+            "{second}"
+        );
 
-    let other = run_dir(&place, "repair");
-    let pairs = printed(&place, &format!("compare --json {method} {other} {baseline}"));
-    let pairs: Value = serde_json::from_str(&pairs).unwrap();
-    for (index, name) in [other, method].iter().enumerate() {
-        let found = &pairs[index]["conclusion"];
-        assert_eq!(
-            json!([found["method"], found["baseline"], found["outcome"]]),
-            json!([name, baseline, "no_difference_found"])
+        // This is what happens if a worker has the cache, which no flag of the client can bypass.
+        let flags = format!(
+            "--method mine.py:solve --answers cache --name cached --base-url {}",
+            server.url()
+        );
+        let cached = printed(&place, &format!("run {FLAGS} {flags}"));
+        assert!(
+            cached.contains("exploratory, because its answers are those of an earlier run"),
+            "{cached}"
+        );
+
+        let calls_before = server.requests().len();
+        let confirmed = follow_advice(&place, &second);
+        assert!(confirmed.contains(BETTER), "{confirmed}");
+        assert!(
+            server.requests().len() > calls_before + 20,
+            "both sides are drawn again"
         );
     }
 
-    let page = viewed(&place, &["/?lang=en".to_owned()]).remove(0);
-    for text in [saved, page] {
+    #[test]
+    fn suggested_command_settles_too_few_tries() {
+        let (place, server) = prepared(0);
+        let undecided = run_method(&place, &server, "4");
         assert!(
-            text.contains("corrected for 2 methods") && text.contains("with $"),
-            "{text}"
+            undecided.contains("further tries could remove its lead"),
+            "{undecided}"
         );
+
+        let settled = follow_advice(&place, &undecided);
+        assert!(settled.contains(BETTER), "{settled}");
+    }
+
+    #[test]
+    fn later_price_and_number_of_methods_count_everywhere() {
+        let (place, server) = prepared(4);
+        fs::write(
+            place.path().join("e.toml"),
+            "method = ['chain-of-thought', 'self-repair']",
+        )
+        .unwrap();
+        let command = format!(
+            "run {FLAGS} --config e.toml --name against-sampling_m --limit 2 --samples 2 --base-url {}",
+            server.url()
+        );
+        printed(&place, &command);
+        printed(&place, &format!("{command} --price 1000,1000"));
+
+        let [method, baseline] = ["chain", "_direct_"].map(|part| run_dir(&place, part));
+        let saved = fs::read_to_string(place.path().join(&method).join("conclusion.txt")).unwrap();
+        let compared = printed(&place, &format!("compare {baseline} {method}"));
+        assert!(compared.ends_with(&saved), "{compared}{saved}");
+
+        let other = run_dir(&place, "repair");
+        let pairs = printed(&place, &format!("compare --json {method} {other} {baseline}"));
+        let pairs: Value = serde_json::from_str(&pairs).unwrap();
+        for (index, name) in [other, method].iter().enumerate() {
+            let found = &pairs[index]["conclusion"];
+            assert_eq!(
+                json!([found["method"], found["baseline"], found["outcome"]]),
+                json!([name, baseline, "no_difference_found"])
+            );
+        }
+
+        let page = viewed(&place, &["/?lang=en".to_owned()]).remove(0);
+        for text in [saved, page] {
+            assert!(
+                text.contains("corrected for 2 methods") && text.contains("with $"),
+                "{text}"
+            );
+        }
     }
 }

@@ -11,10 +11,8 @@ use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::monitoring::page;
 use roundhouse_tests::processes::terminate;
 use roundhouse_tests::terminal::{on_terminal, steady_lines};
-use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, entries, wait_until};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, entries, wait_until, write_rows};
 use serde_json::json;
-
-use super::evaluating::write_rows;
 
 /// `step-1` writes no program, `step-2` a wrong one, and any other model a right one.
 fn answer(request: &Request) -> ScriptedResponse {
@@ -218,53 +216,6 @@ fn run_in_progress_is_seen_only_from_its_directory() {
 const STYLED_METHOD: &str =
     "def solve(problem, style='plain'):\n    return problem.ask(problem.statement + style)\n";
 
-#[test]
-#[ignore = "slow tier"]
-fn ablation_prints_at_most_ten_messages() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let place = with_ablation();
-    let server = ModelServer::start(answer);
-    assert_quiet_ablation(|flags| screen_of(&place, &server, flags));
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn submitted_ablation_prints_at_most_ten_messages() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let server = ModelServer::start(answer);
-    let mut fleet = Fleet::start_in(with_ablation(), &[], &[]);
-    let endpoint = format!("lab={}", server.url());
-    fleet.join(
-        &[
-            "--role",
-            "gen,eval",
-            "--endpoint",
-            &endpoint,
-            "--method",
-            "mine.py:solve",
-            "--allow-method-args",
-        ],
-        &[],
-    );
-
-    let submit = format!(
-        "timeout 300 coordinator submit --coordinator {} --wait --problems p.jsonl --endpoint lab --lang en",
-        fleet.url
-    );
-    assert_quiet_ablation(|flags| {
-        fleet
-            .place
-            .shell(&on_terminal(&format!("{submit} {flags}")))
-            .stdout
-    });
-}
-
 fn with_ablation() -> TestDir {
     let place = prepared(
         "['step-1', 'step-2', 'small', 'large']
@@ -356,28 +307,6 @@ fn runs_without_budget_print_no_score() {
 }
 
 #[test]
-fn terminal_names_an_earlier_commands_budget() {
-    if !has_sandbox() {
-        return;
-    }
-
-    let place = prepared("['a', 'b']");
-    let server = ModelServer::start(answer);
-    screen_of(
-        &place,
-        &server,
-        "--config e.toml --method direct --price 1,1 --budget-tokens 1",
-    );
-
-    let screen = screen_of(
-        &place,
-        &server,
-        "--config e.toml --method direct --price 1,1 --budget 5",
-    );
-    assert_has(&screen, "in an earlier command, and it stays in force");
-}
-
-#[test]
 fn question_about_trust_names_its_flag() {
     const ANSWER_NO: &str = r#"
 import os, sys
@@ -406,4 +335,75 @@ fn budget_among_method_arguments_is_named_once() {
 
     let warning = "warning: `e.toml`: `budget` is in `method-arg`";
     assert_eq!(ran.stderr.matches(warning).count(), 1, "{}", ran.stderr);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn ablation_prints_at_most_ten_messages() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let place = with_ablation();
+        let server = ModelServer::start(answer);
+        assert_quiet_ablation(|flags| screen_of(&place, &server, flags));
+    }
+
+    #[test]
+    fn submitted_ablation_prints_at_most_ten_messages() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let server = ModelServer::start(answer);
+        let mut fleet = Fleet::start_in(with_ablation(), &[], &[]);
+        let endpoint = format!("lab={}", server.url());
+        fleet.join(
+            &[
+                "--role",
+                "gen,eval",
+                "--endpoint",
+                &endpoint,
+                "--method",
+                "mine.py:solve",
+                "--allow-method-args",
+            ],
+            &[],
+        );
+
+        let submit = format!(
+            "timeout 300 coordinator submit --coordinator {} --wait --problems p.jsonl --endpoint lab --lang en",
+            fleet.url
+        );
+        assert_quiet_ablation(|flags| {
+            fleet
+                .place
+                .shell(&on_terminal(&format!("{submit} {flags}")))
+                .stdout
+        });
+    }
+
+    #[test]
+    fn terminal_names_an_earlier_commands_budget() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let place = prepared("['a', 'b']");
+        let server = ModelServer::start(answer);
+        screen_of(
+            &place,
+            &server,
+            "--config e.toml --method direct --price 1,1 --budget-tokens 1",
+        );
+
+        let screen = screen_of(
+            &place,
+            &server,
+            "--config e.toml --method direct --price 1,1 --budget 5",
+        );
+        assert_has(&screen, "in an earlier command, and it stays in force");
+    }
 }

@@ -11,10 +11,8 @@ use std::fs;
 use roundhouse_tests::contest::{CONTEST, write_files};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 /// A problem of Frontier-CS whose checker reads a score from 0 to 1, and reports it as testlib's `quitp` does. It quotes
 /// any other output in its rejection.
@@ -77,7 +75,6 @@ fn column(place: &TestDir, key: &str) -> Value {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn verify_compares_labels_and_derives_missing_limits() {
     let place = with_contest(TestDir::new());
     let run = "run --problems contest --model reference";
@@ -214,7 +211,6 @@ fn retrying_is_measured_in_points() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn only_a_scoring_checker_gives_points() {
     let Some(place) = super::languages::place() else {
         return;

@@ -2,10 +2,10 @@
 
 use std::fs;
 
-use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json, write_rows};
 use serde_json::{Value, json};
 
-use super::evaluating::{contest_task, write_rows};
+use super::evaluating::contest_task;
 
 const EVALUATE: &str = "evaluate --problems problems.jsonl --samples samples.jsonl --lang en";
 

@@ -5,10 +5,8 @@ use std::fs;
 
 use roundhouse_tests::judge_service::JudgeService;
 use roundhouse_tests::skip::Need;
-use roundhouse_tests::{TestDir, host, json, worker};
+use roundhouse_tests::{TestDir, host, json, worker, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 /// A stand-in for testlib, which is enough for a checker that only uses its exit code.
 const TESTLIB: &str = "#include <cstdio>\n";
@@ -159,40 +157,6 @@ fn row_of_cruxeval(id: &str, answer: &str) -> Value {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn preamble_applies_in_every_entry() {
-    let programs = &[
-        ("print(gcd(4, 6))", "AC"),
-        ("print(gcd(3, 6))", "WA"),
-        ("print(unknown(4, 6))", "RE"),
-    ];
-    ProgramSet {
-        benchmark: "taco",
-        language: "python3",
-        row: row_of_apps,
-        programs,
-    }
-    .assert_same_verdicts_everywhere();
-}
-
-#[test]
-fn patching_applies_in_every_entry() {
-    let programs = &[
-        ("print(math.gcd(4, 6))", "AC"),
-        ("def main():\n    print(2)", "AC"),
-        ("print(", "CE"),
-    ];
-    ProgramSet {
-        benchmark: "apps",
-        language: "python3",
-        row: row_of_apps,
-        programs,
-    }
-    .assert_same_verdicts_everywhere();
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn harness_applies_in_every_entry() {
     let programs = &[("f(1)", "AC"), ("f(5)", "WA")];
     ProgramSet {
@@ -205,7 +169,6 @@ fn harness_applies_in_every_entry() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn checker_applies_in_every_entry() {
     if !host::has_program(Need::COMPILERS, "g++") {
         return;
@@ -228,7 +191,6 @@ fn checker_applies_in_every_entry() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn joined_tests_apply_in_every_entry() {
     let row = |id: &str, program: &str| json!({"task_id": id, "text": "Call it.", "code": program, "test_list": ["assert call(lambda: 2) == 2"]});
     let programs = &[
@@ -267,27 +229,62 @@ fn joined_tests_apply_in_every_entry() {
     .assert_same_verdicts_everywhere();
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn java_assertions_are_off_in_every_entry() {
-    if !host::has_program(Need::COMPILERS, "javac") {
-        return;
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn preamble_applies_in_every_entry() {
+        let programs = &[
+            ("print(gcd(4, 6))", "AC"),
+            ("print(gcd(3, 6))", "WA"),
+            ("print(unknown(4, 6))", "RE"),
+        ];
+        ProgramSet {
+            benchmark: "taco",
+            language: "python3",
+            row: row_of_apps,
+            programs,
+        }
+        .assert_same_verdicts_everywhere();
     }
-    let row = |id: &str, program: &str| {
-        json!({
-            "name": id, "description": "Print 2.", "public_tests": {"input": [""], "output": ["2\n"]},
-            "solutions": {"language": [4], "solution": [program]},
-        })
-    };
-    let programs = &[(
-        "class Main { public static void main(String[] a) { assert false; System.out.println(2); } }",
-        "AC",
-    )];
-    ProgramSet {
-        benchmark: "code_contests",
-        language: "java",
-        row,
-        programs,
+
+    #[test]
+    fn patching_applies_in_every_entry() {
+        let programs = &[
+            ("print(math.gcd(4, 6))", "AC"),
+            ("def main():\n    print(2)", "AC"),
+            ("print(", "CE"),
+        ];
+        ProgramSet {
+            benchmark: "apps",
+            language: "python3",
+            row: row_of_apps,
+            programs,
+        }
+        .assert_same_verdicts_everywhere();
     }
-    .assert_same_verdicts_everywhere();
+
+    #[test]
+    fn java_assertions_are_off_in_every_entry() {
+        if !host::has_program(Need::COMPILERS, "javac") {
+            return;
+        }
+        let row = |id: &str, program: &str| {
+            json!({
+                "name": id, "description": "Print 2.", "public_tests": {"input": [""], "output": ["2\n"]},
+                "solutions": {"language": [4], "solution": [program]},
+            })
+        };
+        let programs = &[(
+            "class Main { public static void main(String[] a) { assert false; System.out.println(2); } }",
+            "AC",
+        )];
+        ProgramSet {
+            benchmark: "code_contests",
+            language: "java",
+            row,
+            programs,
+        }
+        .assert_same_verdicts_everywhere();
+    }
 }

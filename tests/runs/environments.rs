@@ -147,7 +147,6 @@ fn every_test_in_the_class_must_pass() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn environment_must_be_installed_before_judging() {
     let place = TestDir::new();
     let version = Command::new("python3")
@@ -377,41 +376,44 @@ for attempt in (own, lambda: create_connection(('127.0.0.1', {tcp_port})), datag
     );
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn real_reference_solutions_pass_and_stubs_fail() {
-    let Some(shared) = roundhouse_tests::shared() else {
-        return;
-    };
-    // These problems use only the standard library, and cover files, mocks, processes and sockets.
-    let ids = [1, 19, 273, 326, 363, 539, 1122].map(|id| format!("BigCodeBench/{id}"));
-    let rows = shared.join("data/bigcodebench/BigCodeBench.jsonl.gz");
-    let place = TestDir::new();
-    let shown = run_coordinator(&place, &format!("dataset show {}", rows.display()));
-    assert!(shown.stdout.contains("bigcodebench (jsonl"), "{}", shown.stderr);
-    export(&place, "");
-    let flags = format!(
-        "--benchmark own --problems {} --ids {} --allow-loopback",
-        rows.display(),
-        ids.join(",")
-    );
-    let verified = run_coordinator(&place, &format!("dataset verify {flags}"));
-    assert_eq!(verified.code, Some(0), "{verified:#?}");
-    let samples = ids
-        .iter()
-        .map(|id| format!("{}\n", json!({"task_id": id, "completion": "    pass\n"})));
-    write(&place.path().join("samples.jsonl"), &String::from_iter(samples));
-    assert_exit_and_stderr(
-        &run_coordinator(
-            &place,
-            &format!("evaluate {flags} --samples samples.jsonl --skip-references"),
-        ),
-        0,
-        "",
-    );
-    let summary = &summary(&place)["summary"];
-    assert_eq!(
-        (&summary["passed"], &summary["total"]),
-        (&json!(0), &json!(ids.len()))
-    );
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn real_reference_solutions_pass_and_stubs_fail() {
+        let Some(shared) = roundhouse_tests::shared() else {
+            return;
+        };
+        // These problems use only the standard library, and cover files, mocks, processes and sockets.
+        let ids = [1, 19, 273, 326, 363, 539, 1122].map(|id| format!("BigCodeBench/{id}"));
+        let rows = shared.join("data/bigcodebench/BigCodeBench.jsonl.gz");
+        let place = TestDir::new();
+        let shown = run_coordinator(&place, &format!("dataset show {}", rows.display()));
+        assert!(shown.stdout.contains("bigcodebench (jsonl"), "{}", shown.stderr);
+        export(&place, "");
+        let flags = format!(
+            "--benchmark own --problems {} --ids {} --allow-loopback",
+            rows.display(),
+            ids.join(",")
+        );
+        let verified = run_coordinator(&place, &format!("dataset verify {flags}"));
+        assert_eq!(verified.code, Some(0), "{verified:#?}");
+        let samples = ids
+            .iter()
+            .map(|id| format!("{}\n", json!({"task_id": id, "completion": "    pass\n"})));
+        write(&place.path().join("samples.jsonl"), &String::from_iter(samples));
+        assert_exit_and_stderr(
+            &run_coordinator(
+                &place,
+                &format!("evaluate {flags} --samples samples.jsonl --skip-references"),
+            ),
+            0,
+            "",
+        );
+        let summary = &summary(&place)["summary"];
+        assert_eq!(
+            (&summary["passed"], &summary["total"]),
+            (&json!(0), &json!(ids.len()))
+        );
+    }
 }

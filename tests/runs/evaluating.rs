@@ -2,14 +2,8 @@
 
 use std::fs;
 
-use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, json};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, json, write_rows};
 use serde_json::{Value, json};
-
-/// Writes a JSON Lines file.
-pub(super) fn write_rows(place: &TestDir, name: &str, rows: &[Value]) {
-    let lines: String = rows.iter().map(|row| format!("{row}\n")).collect();
-    fs::write(place.path().join(name), lines).unwrap();
-}
 
 /// Returns a HumanEval-style task in which `f` adds `n`. Its test calls a helper that the prompt defines.
 pub(super) fn function_task(n: u32) -> Value {
@@ -386,7 +380,7 @@ fn only_a_signal_of_the_program_is_shown() {
     let place = TestDir::new();
     let problems = [contest_task("flood", "", "1"), contest_task("crash", "", "1")];
     let samples = [
-        json!({"task_id": "flood", "solution": "while True:\n    print(2, flush=True)"}),
+        json!({"task_id": "flood", "solution": "while True:\n    print('2' * 10_000)"}),
         json!({"task_id": "crash", "solution": "import os\nos.abort()"}),
     ];
     run(&place, &problems, &samples);

@@ -67,13 +67,11 @@ fn tutorial_commands_print_documented_output() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn concept_examples_print_documented_output() {
     assert_examples_work("docs/concepts/", 10);
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn guide_examples_print_documented_output() {
     assert_examples_work("docs/guides/", 20);
 }

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::processes::{kill_9, tree};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, printed_command, wait_until};
+use roundhouse_tests::{
+    ProcessOutput, TestDir, coordinator, entries, printed_command, wait_until, write_rows,
+};
 use serde_json::json;
-
-use super::evaluating::write_rows;
 
 /// The model `good` solves every problem, and any other model solves none.
 fn solving(request: &Request) -> ScriptedResponse {
@@ -231,7 +231,6 @@ fn fleet_runs_share_one_budget() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn killed_new_measurement_never_falls_back_to_old_runs() {
     // The model solves both problems at first, and neither when it is asked again.
     let server = ModelServer::start(|request| match request.number {
@@ -281,7 +280,6 @@ fn killed_new_measurement_never_falls_back_to_old_runs() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn name_makes_a_single_run_repeatable() {
     let server = ModelServer::start(solving);
     let place = TestDir::new();
@@ -324,7 +322,6 @@ fn name_makes_a_single_run_repeatable() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn budget_counts_earlier_calls_that_had_no_price() {
     let (place, server) = (TestDir::new(), ModelServer::start(solving));
     let address = format!("--base-url={}", server.url());
@@ -350,24 +347,27 @@ fn budget_counts_earlier_calls_that_had_no_price() {
     );
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn earlier_budget_is_explained_and_the_last_hint_raises_it() {
-    let (place, server) = (TestDir::new(), ModelServer::start(solving));
-    let address = format!("--base-url={}", server.url());
-    write_experiment(&place, "model = ['good', 'poor']\nproblems = 'first.jsonl'");
+mod sweeps {
+    use super::*;
 
-    let printed = run(&place, &[&address, "--budget-tokens=1"], 3).stderr;
-    assert!(
-        printed.contains("what was left of the experiment's budget\n"),
-        "{printed}"
-    );
+    #[test]
+    fn earlier_budget_is_explained_and_the_last_hint_raises_it() {
+        let (place, server) = (TestDir::new(), ModelServer::start(solving));
+        let address = format!("--base-url={}", server.url());
+        write_experiment(&place, "model = ['good', 'poor']\nproblems = 'first.jsonl'");
 
-    let printed = run(&place, &[&address], 3).stderr;
-    assert!(printed.contains("budget in an earlier command"), "{printed}");
-    assert_eq!(server.calls_n(), 1);
+        let printed = run(&place, &[&address, "--budget-tokens=1"], 3).stderr;
+        assert!(
+            printed.contains("what was left of the experiment's budget\n"),
+            "{printed}"
+        );
 
-    let hint = printed.lines().last().unwrap();
-    let continued = place.shell(printed_command(hint, "coordinator run"));
-    assert_eq!((continued.code, server.calls_n()), (Some(0), 2), "{hint}");
+        let printed = run(&place, &[&address], 3).stderr;
+        assert!(printed.contains("budget in an earlier command"), "{printed}");
+        assert_eq!(server.calls_n(), 1);
+
+        let hint = printed.lines().last().unwrap();
+        let continued = place.shell(printed_command(hint, "coordinator run"));
+        assert_eq!((continued.code, server.calls_n()), (Some(0), 2), "{hint}");
+    }
 }

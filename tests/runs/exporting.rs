@@ -63,7 +63,6 @@ fn exported_samples_get_same_verdicts() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn reimported_programs_are_not_patched_again() {
     let tests = json!({"inputs": [""], "outputs": ["1"]});
     for (problem, id, program) in [

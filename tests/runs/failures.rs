@@ -7,10 +7,8 @@ use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::host::{has_program, has_sandbox};
 use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse};
 use roundhouse_tests::skip::Need;
-use roundhouse_tests::{ProcessOutput, TestDir, json, wait_until};
+use roundhouse_tests::{ProcessOutput, TestDir, json, wait_until, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 const WARNING: &str = "failed before a test could judge their logic";
 const RUN: &str = "--problems problems.jsonl --lang en --method direct --max-tokens 100 --model m";
@@ -39,7 +37,6 @@ fn results(place: &TestDir) -> Value {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn every_report_divides_the_failures_by_cause() {
     const ANSWERS: [(&str, &str); 8] = [
         ("```python\nprint(input())\n```", "stop"),
@@ -355,33 +352,36 @@ const MESSAGES: [(&str, &str, Programs); 9] = [
     ),
 ];
 
-#[test]
-#[ignore = "slow tier"]
-fn messages_name_the_error_in_every_language() {
-    let usable = MESSAGES
-        .iter()
-        .filter(|(_, command, _)| has_sandbox() && has_program(Need::COMPILERS, command));
-    let mut wrong = Vec::new();
-    for (language, _, programs) in usable {
-        let place = TestDir::new();
-        write_problems(&place, 1);
-        let samples = programs
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn messages_name_the_error_in_every_language() {
+        let usable = MESSAGES
             .iter()
-            .map(|(program, _)| json!({"task_id": "p0", "solution": program}));
-        write_rows(&place, "samples.jsonl", &Vec::from_iter(samples));
-        let words =
-            format!("evaluate --problems problems.jsonl --samples samples.jsonl --language {language}");
-        let ran = place.coordinator(&Vec::from_iter(words.split(' ')));
-        assert_eq!(ran.code, Some(0), "{ran:#?}");
-        let file = results(&place);
-        for (at, (_, beginning)) in programs.iter().enumerate() {
-            let message = file["results"][at]["failure_message"]
-                .as_str()
-                .unwrap_or_default();
-            if !message.starts_with(beginning) {
-                wrong.push(format!("{language}: expected `{beginning}`, found `{message}`"));
+            .filter(|(_, command, _)| has_sandbox() && has_program(Need::COMPILERS, command));
+        let mut wrong = Vec::new();
+        for (language, _, programs) in usable {
+            let place = TestDir::new();
+            write_problems(&place, 1);
+            let samples = programs
+                .iter()
+                .map(|(program, _)| json!({"task_id": "p0", "solution": program}));
+            write_rows(&place, "samples.jsonl", &Vec::from_iter(samples));
+            let words =
+                format!("evaluate --problems problems.jsonl --samples samples.jsonl --language {language}");
+            let ran = place.coordinator(&Vec::from_iter(words.split(' ')));
+            assert_eq!(ran.code, Some(0), "{ran:#?}");
+            let file = results(&place);
+            for (at, (_, beginning)) in programs.iter().enumerate() {
+                let message = file["results"][at]["failure_message"]
+                    .as_str()
+                    .unwrap_or_default();
+                if !message.starts_with(beginning) {
+                    wrong.push(format!("{language}: expected `{beginning}`, found `{message}`"));
+                }
             }
         }
+        assert_eq!(wrong, Vec::<String>::new());
     }
-    assert_eq!(wrong, Vec::<String>::new());
 }

@@ -3,11 +3,10 @@
 use std::fs;
 use std::process::Stdio;
 
+use roundhouse_tests::cluster::write_sums;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::{TestDir, coordinator, wait_until};
 use serde_json::Value;
-
-use crate::cluster::write_sums;
 
 #[test]
 fn status_finds_run_in_another_directory() {

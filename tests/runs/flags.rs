@@ -7,10 +7,8 @@ use std::path::Path;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, workspace};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, workspace, write_rows};
 use serde_json::json;
-
-use super::evaluating::write_rows;
 
 const TABLE: &str = include_str!("flags.txt");
 const OUTCOMES: [&str; 4] = ["effect", "accepted", "warned", "refused"];
@@ -335,7 +333,6 @@ fn start_ignores_no_flag() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn evaluate_ignores_no_flag() {
     check_ways("evaluate");
 }

@@ -2,11 +2,10 @@
 
 use std::fs;
 
+use roundhouse_tests::cluster::write_sums;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse};
 use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, json, printed_command};
-
-use crate::cluster::write_sums;
 
 const OPENAI: &str = "OPENAI_CUSTOM_HEADERS";
 const ANTHROPIC: &str = "ANTHROPIC_CUSTOM_HEADERS";

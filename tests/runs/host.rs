@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use serde_json::json;
 
 use super::*;
+use roundhouse_tests::cluster::write_sums;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::{ProcessOutput, coordinator};
 
@@ -59,11 +60,12 @@ fn experiment_locates_and_examines_python_once() {
     fs::write(place.path().join("shim.txt"), shim).unwrap();
     let server = ModelServer::start(|_| ScriptedResponse::text("```python\nprint(2)\n```"));
     server.set_models(&["a", "b"]);
+    write_sums(&place, 1);
     fs::write(place.path().join("two.toml"), "model = ['a', 'b']").unwrap();
 
     let ran = place.shell(&format!(
         "install -D shim.txt shims/python3 && PATH=\"$PWD/shims:$PATH\" \
-         coordinator run --config two.toml --base-url {} --method direct --limit 1",
+         coordinator run --config two.toml --problems sums.jsonl --base-url {} --method direct",
         server.url()
     ));
 

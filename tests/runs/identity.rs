@@ -10,10 +10,8 @@ use std::path::PathBuf;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 const MANIFEST: &str = "title = 'Doubles'\nvariants.all.files = ['rows.jsonl']\nprotocol.method = 'direct'\n\
                         fields = { id = 'id', statement = '{{ task }}' }\n[[tests]]\nfield = 'small'\ntier = 'public'\n";
@@ -112,7 +110,6 @@ fn assert_same_answers(copy: &Value, source: &Value) {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn experiment_pays_only_for_new_questions() {
     let lab = Lab::new();
     lab.experiment(0, "");
@@ -154,7 +151,6 @@ fn experiment_pays_only_for_new_questions() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn unfinished_runs_pay_for_no_sample_twice() {
     let lab = Lab::new();
     lab.experiment(3, "--sequential --budget-tokens 1");
@@ -242,7 +238,6 @@ fn loopback_flag_never_pays_again() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn edits_to_a_benchmark_are_named() {
     let lab = Lab::new();
     let run = |flags: &str| {
@@ -310,7 +305,6 @@ fn edits_to_a_benchmark_are_named() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn fleet_pays_once_across_a_crash() {
     let (lab, mut fleet) = (Lab::new(), Fleet::start());
     let client = |fleet: &Fleet, words: &str| {

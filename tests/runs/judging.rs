@@ -147,7 +147,6 @@ fn quarantined_problem_still_counts_in_score() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn problem_limits_apply_when_requested() {
     let place = TestDir::new();
     let program = "import time\nwhile time.process_time() < 1.5: pass\nx = bytearray(400 << 20)\nprint(1)";

@@ -32,7 +32,6 @@ pub(super) fn place() -> Option<TestDir> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn time_limit_is_not_scaled_for_cpp() {
     let Some(place) = place() else {
         return;
@@ -71,7 +70,6 @@ fn time_limit_is_not_scaled_for_cpp() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn sample_language_comes_from_row_or_flag() {
     let Some(place) = place() else {
         return;

@@ -5,10 +5,10 @@ use std::io::Write as _;
 use std::process::Stdio;
 
 use roundhouse_tests::fleet::Fleet;
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, write_rows};
 use serde_json::{Value, json};
 
-use super::evaluating::{contest_task, write_rows};
+use super::evaluating::contest_task;
 
 /// A Python script that runs a command and then prints the command's peak memory in KiB.
 const MEASURE: &str = "import resource, subprocess, sys
@@ -77,7 +77,6 @@ fn piped_data_set_matches_file() {
 
 /// A command that kept the file or its tests in memory would need at least 64 MiB more for the larger data set.
 #[test]
-#[ignore = "slow tier"]
 fn memory_does_not_grow_with_data_set() {
     let fleet = Fleet::start();
     let place = &fleet.place;

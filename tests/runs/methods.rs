@@ -24,10 +24,8 @@ use roundhouse_proto::Digest;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Reply, ScriptedResponse};
 use roundhouse_tests::processes::is_alive;
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, wait_until};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, wait_until, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 const RIGHT: &str = "```python\nprint(2 * int(input()))\n```";
 const WRONG: &str = "```python\nprint(1 + int(input()))\n```";

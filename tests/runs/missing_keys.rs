@@ -2,10 +2,9 @@
 
 use std::fs;
 
+use roundhouse_tests::cluster::write_sums;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, printed_command};
-
-use crate::cluster::write_sums;
 
 const OPENAI: &str = "OPENAI_API_KEY";
 const DEEPSEEK: &str = "DEEPSEEK_API_KEY";

@@ -129,35 +129,39 @@ fn run_pauses_before_the_model_sees_the_error() {
     assert_eq!(server.calls_n(), 1);
 }
 
-#[test]
-fn fleet_continues_with_a_judge_that_has_the_package() {
-    let mut fleet = Fleet::start();
-    prepare(&fleet.place);
-    shell(&fleet.place, "python3 -m venv --without-pip full", 0);
-    install_numpy(&fleet.place, "full");
-    let server = answering(WITH_NUMPY);
+mod sweeps {
+    use super::*;
 
-    let endpoint = format!("--endpoint=lab={}", server.url());
-    fleet.join(&["--role=gen", "--method=mine=mine.py:solve", &endpoint], &[]);
-    fleet.join(&["--role=eval", "--python=bare/bin/python"], &[]);
-    let submit = [
-        "submit",
-        "--problems=p.jsonl",
-        "--model=m",
-        "--method=mine.py:solve",
-    ];
-    let submitted = fleet.client(&submit);
-    assert_eq!(submitted.code, Some(0), "{submitted:#?}");
-    wait_until("the run is paused", || fleet.runs()[0]["state"] == "paused");
-    wait_until("the paused run has its reports", || {
-        fleet.place.run_dir().join("summary.json").exists()
-    });
+    #[test]
+    fn fleet_continues_with_a_judge_that_has_the_package() {
+        let mut fleet = Fleet::start();
+        prepare(&fleet.place);
+        shell(&fleet.place, "python3 -m venv --without-pip full", 0);
+        install_numpy(&fleet.place, "full");
+        let server = answering(WITH_NUMPY);
 
-    fleet.join(&["--role=eval", "--python=full/bin/python"], &[]);
-    // The reports of the paused run are replaced only after its state has changed.
-    wait_until("the complete run has its reports", || {
-        summary(&fleet.place)["summary"]["state"] == "complete"
-    });
-    assert_eq!(summary(&fleet.place)["summary"]["passed"], 1);
-    assert_eq!(server.calls_n(), 1);
+        let endpoint = format!("--endpoint=lab={}", server.url());
+        fleet.join(&["--role=gen", "--method=mine=mine.py:solve", &endpoint], &[]);
+        fleet.join(&["--role=eval", "--python=bare/bin/python"], &[]);
+        let submit = [
+            "submit",
+            "--problems=p.jsonl",
+            "--model=m",
+            "--method=mine.py:solve",
+        ];
+        let submitted = fleet.client(&submit);
+        assert_eq!(submitted.code, Some(0), "{submitted:#?}");
+        wait_until("the run is paused", || fleet.runs()[0]["state"] == "paused");
+        wait_until("the paused run has its reports", || {
+            fleet.place.run_dir().join("summary.json").exists()
+        });
+
+        fleet.join(&["--role=eval", "--python=full/bin/python"], &[]);
+        // The reports of the paused run are replaced only after its state has changed.
+        wait_until("the complete run has its reports", || {
+            summary(&fleet.place)["summary"]["state"] == "complete"
+        });
+        assert_eq!(summary(&fleet.place)["summary"]["passed"], 1);
+        assert_eq!(server.calls_n(), 1);
+    }
 }

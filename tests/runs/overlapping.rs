@@ -9,10 +9,8 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::processes::{interrupt, is_alive, kill_9, tree};
-use roundhouse_tests::{TestDir, coordinator, entries, json, printed_command, wait_until};
+use roundhouse_tests::{TestDir, coordinator, entries, json, printed_command, wait_until, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 /// Every run has this many problems. The calls for the first one can be slow.
 const PROBLEMS: usize = 3;
@@ -245,7 +243,6 @@ fn later_runs_finish_first_but_print_in_turn() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn slots_and_open_runs_are_limited() {
     for (workers, open) in [(2, 2), (50, 4)] {
         let models = "model = ['slow-a', 'slow-b', 'slow-c', 'slow-d', 'slow-e']";
@@ -261,98 +258,6 @@ fn slots_and_open_runs_are_limited() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn run_waits_only_for_those_that_could_affect_it() {
-    let two_methods = "model = 'slow'; method = ['direct', 'chain-of-thought']; workers = 9";
-    let two_models = "model = ['slow-a', 'slow-b']; workers = 9";
-    let one_model = "model = 'slow'; workers = 9";
-    let with_budget = "model = 'slow'; max-tokens = 1000; workers = 9; budget-tokens = 30000";
-    let variants = "method = ['mine.py:plain', { name = 'mine.py:plain', method-arg = ['variant=1'] }]";
-
-    // Each row has the settings, the runs that start before the first one ends, and the runs that pay.
-    for (base, settings, started, paying) in [
-        (two_methods, "budget-tokens = 10000000", 2, 2),
-        (two_methods, "budget-tokens = 2500", 1, 2),
-        (two_methods, "staged = true", 1, 2),
-        (two_methods, "max-connections = 9", 1, 2),
-        (two_methods, "answers = 'cache'", 1, 2),
-        (
-            two_models,
-            "method = 'direct'; max-connections = 9; answers = 'cache'",
-            2,
-            2,
-        ),
-        (two_models, "method = 'mine.py:plain'", 1, 2),
-        (
-            with_budget,
-            "method = [{ name = 'mine.py:plain', method-calls = 1 }, 'direct']",
-            2,
-            2,
-        ),
-        (with_budget, "method = ['mine.py:plain', 'direct']", 1, 2),
-        (
-            two_models,
-            "method = ['direct', { name = 'chain-of-thought', sequential = true }]",
-            1,
-            4,
-        ),
-        (one_model, variants, 1, 1),
-        (
-            one_model,
-            "method = ['direct', { name = 'direct', time-limit = '3s' }]",
-            1,
-            1,
-        ),
-    ] {
-        // Only with a small context do several first calls fit into that budget.
-        let small = json!({"id": "slow", "root": "slow", "owned_by": "vllm", "max_model_len": 2_000});
-        let all_settings = format!("{base}; {settings}");
-        let mut experiment = if base == with_budget {
-            Experiment::start_with_models(&all_settings, &[small])
-        } else {
-            Experiment::start(&all_settings)
-        };
-        assert_eq!(experiment.started_count(started), started, "{settings}");
-        experiment.finish(0);
-        assert_eq!(experiment.paid_count(), paying * PROBLEMS, "{settings}");
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn external_methods_overlap_once_a_run_has_written_nothing() {
-    let models = "model = ['a', 'slow-b', 'slow-c']; workers = 9";
-    let with_arguments =
-        |model: &str, variant: u32| format!("{{ name = '{model}', method-arg = ['variant={variant}'] }}");
-    let new_arguments = format!(
-        "model = ['a', {}, {}]; workers = 9",
-        with_arguments("slow-b", 1),
-        with_arguments("slow-c", 2)
-    );
-
-    for (base, function, slow_runs, reason) in [
-        (
-            models,
-            "plain",
-            2,
-            "only after one of them has finished without writing files",
-        ),
-        (models, "writing", 1, "`mine.py:writing` writes `draft.txt`"),
-        (models, "untraced", 1, "it is unknown which files"),
-        (&new_arguments, "plain", 1, "both have new arguments"),
-    ] {
-        let mut experiment = Experiment::start(&format!("{base}; method = 'mine.py:{function}'"));
-        assert_eq!(experiment.started_count(slow_runs), 1 + slow_runs, "{reason}");
-        experiment.finish(0);
-
-        let log = experiment.log();
-        assert_eq!(log.matches(reason).count(), 1, "{log}");
-        assert_eq!(experiment.paid_count(), 3 * PROBLEMS);
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn overlapping_runs_take_turns_on_a_file_that_the_first_never_wrote() {
     let mut experiment =
         Experiment::start("model = ['a', 'slow-b', 'slow-c']; method = 'mine.py:late'; workers = 9");
@@ -366,7 +271,6 @@ fn overlapping_runs_take_turns_on_a_file_that_the_first_never_wrote() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn run_of_an_earlier_command_lets_a_method_overlap() {
     let mut experiment = Experiment::start("model = 'a'; method = 'mine.py:plain'; workers = 9");
     assert!(experiment.child.wait().unwrap().success());
@@ -379,7 +283,6 @@ fn run_of_an_earlier_command_lets_a_method_overlap() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn ctrl_c_keeps_the_answers_of_all_open_runs() {
     let mut experiment =
         Experiment::start("method = 'direct'; model = ['slow-a', 'slow-b', 'c']; workers = 2");
@@ -461,4 +364,97 @@ fn judges_of_all_runs_stay_within_their_limit() {
         .filter_map(|word| word.parse().ok())
         .collect();
     assert!(times.len() == 2 * 2 * PROBLEMS && times.is_sorted(), "{spans}");
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn run_waits_only_for_those_that_could_affect_it() {
+        let two_methods = "model = 'slow'; method = ['direct', 'chain-of-thought']; workers = 9";
+        let two_models = "model = ['slow-a', 'slow-b']; workers = 9";
+        let one_model = "model = 'slow'; workers = 9";
+        let with_budget = "model = 'slow'; max-tokens = 1000; workers = 9; budget-tokens = 30000";
+        let variants = "method = ['mine.py:plain', { name = 'mine.py:plain', method-arg = ['variant=1'] }]";
+
+        // Each row has the settings, the runs that start before the first one ends, and the runs that pay.
+        for (base, settings, started, paying) in [
+            (two_methods, "budget-tokens = 10000000", 2, 2),
+            (two_methods, "budget-tokens = 2500", 1, 2),
+            (two_methods, "staged = true", 1, 2),
+            (two_methods, "max-connections = 9", 1, 2),
+            (two_methods, "answers = 'cache'", 1, 2),
+            (
+                two_models,
+                "method = 'direct'; max-connections = 9; answers = 'cache'",
+                2,
+                2,
+            ),
+            (two_models, "method = 'mine.py:plain'", 1, 2),
+            (
+                with_budget,
+                "method = [{ name = 'mine.py:plain', method-calls = 1 }, 'direct']",
+                2,
+                2,
+            ),
+            (with_budget, "method = ['mine.py:plain', 'direct']", 1, 2),
+            (
+                two_models,
+                "method = ['direct', { name = 'chain-of-thought', sequential = true }]",
+                1,
+                4,
+            ),
+            (one_model, variants, 1, 1),
+            (
+                one_model,
+                "method = ['direct', { name = 'direct', time-limit = '3s' }]",
+                1,
+                1,
+            ),
+        ] {
+            // Only with a small context do several first calls fit into that budget.
+            let small = json!({"id": "slow", "root": "slow", "owned_by": "vllm", "max_model_len": 2_000});
+            let all_settings = format!("{base}; {settings}");
+            let mut experiment = if base == with_budget {
+                Experiment::start_with_models(&all_settings, &[small])
+            } else {
+                Experiment::start(&all_settings)
+            };
+            assert_eq!(experiment.started_count(started), started, "{settings}");
+            experiment.finish(0);
+            assert_eq!(experiment.paid_count(), paying * PROBLEMS, "{settings}");
+        }
+    }
+
+    #[test]
+    fn external_methods_overlap_once_a_run_has_written_nothing() {
+        let models = "model = ['a', 'slow-b', 'slow-c']; workers = 9";
+        let with_arguments =
+            |model: &str, variant: u32| format!("{{ name = '{model}', method-arg = ['variant={variant}'] }}");
+        let new_arguments = format!(
+            "model = ['a', {}, {}]; workers = 9",
+            with_arguments("slow-b", 1),
+            with_arguments("slow-c", 2)
+        );
+
+        for (base, function, slow_runs, reason) in [
+            (
+                models,
+                "plain",
+                2,
+                "only after one of them has finished without writing files",
+            ),
+            (models, "writing", 1, "`mine.py:writing` writes `draft.txt`"),
+            (models, "untraced", 1, "it is unknown which files"),
+            (&new_arguments, "plain", 1, "both have new arguments"),
+        ] {
+            let mut experiment = Experiment::start(&format!("{base}; method = 'mine.py:{function}'"));
+            assert_eq!(experiment.started_count(slow_runs), 1 + slow_runs, "{reason}");
+            experiment.finish(0);
+
+            let log = experiment.log();
+            assert_eq!(log.matches(reason).count(), 1, "{log}");
+            assert_eq!(experiment.paid_count(), 3 * PROBLEMS);
+        }
+    }
 }

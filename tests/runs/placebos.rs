@@ -4,10 +4,8 @@ use std::fs;
 
 use roundhouse_tests::contest::write_files;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 const RIGHT: &str = "```python\nprint(2 * int(input()))\n```";
 const WRONG: &str = "```python\nprint(0 * int(input()))\n```";
@@ -87,7 +85,6 @@ fn versus(place: &TestDir, server: &ModelServer, flags: &str, code: i32) -> Valu
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn crashes_timeouts_and_refusals_keep_their_problems() {
     let place = with_problems(4);
     let method = "import time\n\
@@ -160,7 +157,6 @@ fn retrying_submits_the_best_public_score() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn identical_long_samples_show_an_ignored_temperature() {
     let answer =
         |plan: usize| ScriptedResponse::text(format!("{}{RIGHT}", format!("Plan {plan}.\n").repeat(80)));
@@ -187,23 +183,26 @@ fn identical_long_samples_show_an_ignored_temperature() {
     assert_eq!(found["reasons"], json!([{"reason": "temperature_ignored"}]));
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn many_identical_short_samples_give_no_win() {
-    let caching = ModelServer::start(|request| {
-        let program = if request.prompt().contains("Mine:") {
-            RIGHT
-        } else {
-            WRONG
-        };
-        ScriptedResponse::text(format!("{}\n{program}", "Here it is. ".repeat(8)))
-    });
-    let place = with_problems(20);
-    let method = "def solve(problem): return problem.ask('Mine: ' + problem.statement)";
-    fs::write(place.path().join("mine.py"), method).unwrap();
+mod sweeps {
+    use super::*;
 
-    let flags = "--problems p.jsonl --method mine.py:solve --baseline-samples 2";
-    let found = versus(&place, &caching, flags, 0);
+    #[test]
+    fn many_identical_short_samples_give_no_win() {
+        let caching = ModelServer::start(|request| {
+            let program = if request.prompt().contains("Mine:") {
+                RIGHT
+            } else {
+                WRONG
+            };
+            ScriptedResponse::text(format!("{}\n{program}", "Here it is. ".repeat(8)))
+        });
+        let place = with_problems(20);
+        let method = "def solve(problem): return problem.ask('Mine: ' + problem.statement)";
+        fs::write(place.path().join("mine.py"), method).unwrap();
 
-    assert_eq!(found["reasons"], json!([{"reason": "temperature_ignored"}]));
+        let flags = "--problems p.jsonl --method mine.py:solve --baseline-samples 2";
+        let found = versus(&place, &caching, flags, 0);
+
+        assert_eq!(found["reasons"], json!([{"reason": "temperature_ignored"}]));
+    }
 }

@@ -207,7 +207,6 @@ fn departures(place: &TestDir) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn requests_follow_protocol_and_are_reproducible() {
     let place = place();
     // The run neither adds a missing import nor retries a reply that has no program.

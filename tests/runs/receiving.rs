@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::skip::Need;
-use roundhouse_tests::{ProcessOutput, TestDir, json, workspace};
+use roundhouse_tests::{ProcessOutput, TestDir, json, workspace, write_rows};
 use serde_json::{Value, json};
 
-use super::evaluating::{function_task, run, write_rows};
+use super::evaluating::{function_task, run};
 
 /// A test directory, and a Python interpreter that has the packages in `tests/requirements-exports.txt`.
 struct ExportTools {
@@ -90,7 +90,6 @@ impl ExportTools {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn inspect_tool_reads_the_exported_log() {
     let Some(tools) = ExportTools::new() else {
         return;
@@ -110,7 +109,6 @@ fn inspect_tool_reads_the_exported_log() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn every_eval_ever_tool_accepts_the_export() {
     let Some(tools) = ExportTools::new() else {
         return;
@@ -125,7 +123,6 @@ fn every_eval_ever_tool_accepts_the_export() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn human_eval_computes_same_score() {
     let Some(tools) = ExportTools::new() else {
         return;

@@ -36,7 +36,6 @@ fn calls(file: &Path) -> Vec<serde_json::Value> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn replay_reproduces_programs_verdicts_and_tokens() {
     let place = TestDir::new();
     let run = |output: &str, flags: &[&str]| {

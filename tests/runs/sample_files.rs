@@ -4,10 +4,10 @@ use std::fs;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, assert_has, entries, runs};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, entries, runs, write_rows};
 use serde_json::{Value, json};
 
-use super::evaluating::{contest_task, write_rows};
+use super::evaluating::contest_task;
 
 const EVALUATE: &str = "evaluate --problems problems.jsonl --partial --lang en --samples";
 

@@ -9,10 +9,8 @@ use std::time::SystemTime;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::processes::{is_alive, kill_9};
-use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, json, wait_until};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, coordinator, json, wait_until, write_rows};
 use serde_json::json;
-
-use super::evaluating::write_rows;
 
 const SERVE: &str = "python3 served.py {model} {port}";
 
@@ -236,25 +234,6 @@ fn killed_run_leaves_no_server_and_needs_the_command_again() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn another_directory_shares_no_answers_and_gets_a_warning() {
-    let place = lab();
-    let flags = ["--trust-config", "--answers=cache"];
-    finish(experiment(&place, "['good']").args(flags), 0);
-    fs::rename(place.path().join("lab"), place.path().join("other")).unwrap();
-    let moved =
-        |output| place.coordinator(&[&["run", "--config=other/all.toml", output], &flags[..]].concat());
-    assert!(
-        moved("--output-dir=baseline_outputs")
-            .stderr
-            .contains("with another command for `--serve`")
-    );
-    assert_eq!(moved("--output-dir=new").code, Some(0));
-    fs::rename(place.path().join("other"), place.path().join("lab")).unwrap();
-    assert_eq!(events(&place, "call").len(), 4);
-}
-
-#[test]
 fn overwritten_checkpoint_adds_no_samples_to_a_run() {
     let place = lab();
     write(&place, "m.gguf", "old");
@@ -283,7 +262,6 @@ fn overwritten_checkpoint_adds_no_samples_to_a_run() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn overwritten_checkpoint_gets_no_cached_answers() {
     let place = lab();
     for (weights, calls) in [("old", 1), ("new", 2), ("old", 2)] {
@@ -306,7 +284,6 @@ fn slow_server_is_stopped_at_the_time_limit() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn experiment_starts_one_server_for_each_unfinished_model() {
     let place = lab();
     let refused = finish(&mut experiment(&place, "['good']"), 2);
@@ -350,49 +327,6 @@ fn experiment_starts_one_server_for_each_unfinished_model() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn pattern_skips_checkpoints_that_are_being_written() {
-    let place = lab();
-    let age = |path: &Path| {
-        File::open(path)
-            .unwrap()
-            .set_modified(SystemTime::UNIX_EPOCH)
-            .unwrap();
-    };
-    let index = r#"{"weight_map": {"a": "missing.safetensors"}}"#;
-    for (step, file, text) in [
-        (10, "weights", ""),
-        (9, "weights", ""),
-        (11, "weights.tmp", ""),
-        (12, "model.index.json", index),
-        (13, "new", ""),
-        (14, "model-00001-of-00002.safetensors", ""),
-    ] {
-        let dir = place.path().join(format!("lab/ck/step-{step}"));
-        fs::create_dir_all(&dir).unwrap();
-        fs::write(dir.join(file), text).unwrap();
-        if file != "new" {
-            age(&dir.join(file));
-        }
-        age(&dir);
-    }
-    std::os::unix::fs::symlink("step-10", place.path().join("lab/ck/step-latest")).unwrap();
-    let ran = finish(experiment(&place, "'ck/step-*'").arg("--trust-config"), 0);
-    assert_eq!(started(&place), ["ck/step-9", "ck/step-10"]);
-    assert_eq!(
-        ran.stderr.matches("still being written").count(),
-        4,
-        "{}",
-        ran.stderr
-    );
-    assert!(
-        finish(experiment(&place, "'none-*'").arg("--trust-config"), 2)
-            .stderr
-            .contains("matches the model `none-*`")
-    );
-}
-
-#[test]
 fn samples_are_reused_after_a_worker_has_started_its_server_again() {
     let place = lab();
     let mut fleet = Fleet::start();
@@ -424,94 +358,6 @@ fn samples_are_reused_after_a_worker_has_started_its_server_again() {
     fleet.restart_worker(worker);
     submit(&fleet, "--samples=3");
     assert_eq!((started(&place).len(), events(&place, "call").len()), (2, 3));
-}
-
-#[test]
-fn checkpoint_that_a_worker_loads_anew_is_measured_again() {
-    let (place, mut fleet) = (lab(), Fleet::start());
-    let lab = place.path().join("lab");
-    let serve = format!(
-        "env -C '{}' {SERVE} {}",
-        lab.display(),
-        lab.join("m.gguf").display()
-    );
-    fleet.join(&["--role=eval"], &[]);
-    let submit = [
-        "submit",
-        "--model=good",
-        "--method=direct",
-        "--problems=first.jsonl",
-        "--wait",
-    ];
-
-    for (weights, call_count) in [("old", 1), ("new", 2)] {
-        write(&place, "m.gguf", weights);
-        let worker = fleet.join(
-            &["--role=gen", "--no-stream", "--model=good", "--serve", &serve],
-            &[],
-        );
-        wait_until("the worker has joined", || {
-            fleet.worker_output(worker).contains("joined")
-        });
-
-        for _ in 0..2 {
-            let ran = fleet.client_in(&lab, &submit);
-            assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-            assert_eq!(events(&place, "call").len(), call_count, "{}", ran.stderr);
-        }
-        fleet.kill_worker(worker);
-    }
-}
-
-#[test]
-fn open_run_waits_for_the_checkpoint_that_began_it() {
-    let (place, mut fleet) = (lab(), Fleet::start());
-    let lab = place.path().join("lab");
-    let serve = format!(
-        "env -C '{}' {SERVE} {}",
-        lab.display(),
-        lab.join("m.gguf").display()
-    );
-    let serve_weights = |fleet: &mut Fleet, weights: &str| {
-        write(&place, "m.gguf", weights);
-        fleet.join(
-            &[
-                "--role=gen",
-                "--slots=1",
-                "--no-stream",
-                "--model=good",
-                "--serve",
-                &serve,
-            ],
-            &[],
-        )
-    };
-    let wait_for_status = |fleet: &Fleet, text: &str| {
-        wait_until(text, || fleet.client(&["status", "last"]).stdout.contains(text));
-    };
-    fleet.join(&["--role=eval"], &[]);
-
-    let first = serve_weights(&mut fleet, "old");
-    let submit =
-        "submit --model=good --method=direct --problems=first.jsonl --samples=2 --budget-tokens=1 --wait";
-    let stopped = fleet.client_in(&lab, &Vec::from_iter(submit.split(' ')));
-    assert_eq!(
-        (stopped.code, events(&place, "call").len()),
-        (Some(3), 1),
-        "{stopped:#?}"
-    );
-    fleet.kill_worker(first);
-    fleet.kill_coordinator();
-    fleet.restart_coordinator();
-
-    serve_weights(&mut fleet, "new");
-    fleet.client(&["resume", "last", "--budget-tokens=100000000"]);
-    wait_for_status(&fleet, "checkpoint was overwritten");
-    assert_eq!(events(&place, "call").len(), 1);
-
-    serve_weights(&mut fleet, "old");
-    wait_for_status(&fleet, "100.00% of 2 finished");
-    assert_eq!(events(&place, "call").len(), 2);
 }
 
 #[test]
@@ -564,4 +410,156 @@ fn worker_serves_its_model_until_it_dies_too_often() {
     assert!(fleet.worker_output(generator).contains("after 3 restarts"));
     assert_eq!(started(&place).len(), 4);
     wait_for_no_server(&place);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn another_directory_shares_no_answers_and_gets_a_warning() {
+        let place = lab();
+        let flags = ["--trust-config", "--answers=cache"];
+        finish(experiment(&place, "['good']").args(flags), 0);
+        fs::rename(place.path().join("lab"), place.path().join("other")).unwrap();
+        let moved =
+            |output| place.coordinator(&[&["run", "--config=other/all.toml", output], &flags[..]].concat());
+        assert!(
+            moved("--output-dir=baseline_outputs")
+                .stderr
+                .contains("with another command for `--serve`")
+        );
+        assert_eq!(moved("--output-dir=new").code, Some(0));
+        fs::rename(place.path().join("other"), place.path().join("lab")).unwrap();
+        assert_eq!(events(&place, "call").len(), 4);
+    }
+
+    #[test]
+    fn pattern_skips_checkpoints_that_are_being_written() {
+        let place = lab();
+        let age = |path: &Path| {
+            File::open(path)
+                .unwrap()
+                .set_modified(SystemTime::UNIX_EPOCH)
+                .unwrap();
+        };
+        let index = r#"{"weight_map": {"a": "missing.safetensors"}}"#;
+        for (step, file, text) in [
+            (10, "weights", ""),
+            (9, "weights", ""),
+            (11, "weights.tmp", ""),
+            (12, "model.index.json", index),
+            (13, "new", ""),
+            (14, "model-00001-of-00002.safetensors", ""),
+        ] {
+            let dir = place.path().join(format!("lab/ck/step-{step}"));
+            fs::create_dir_all(&dir).unwrap();
+            fs::write(dir.join(file), text).unwrap();
+            if file != "new" {
+                age(&dir.join(file));
+            }
+            age(&dir);
+        }
+        std::os::unix::fs::symlink("step-10", place.path().join("lab/ck/step-latest")).unwrap();
+        let ran = finish(experiment(&place, "'ck/step-*'").arg("--trust-config"), 0);
+        assert_eq!(started(&place), ["ck/step-9", "ck/step-10"]);
+        assert_eq!(
+            ran.stderr.matches("still being written").count(),
+            4,
+            "{}",
+            ran.stderr
+        );
+        assert!(
+            finish(experiment(&place, "'none-*'").arg("--trust-config"), 2)
+                .stderr
+                .contains("matches the model `none-*`")
+        );
+    }
+
+    #[test]
+    fn checkpoint_that_a_worker_loads_anew_is_measured_again() {
+        let (place, mut fleet) = (lab(), Fleet::start());
+        let lab = place.path().join("lab");
+        let serve = format!(
+            "env -C '{}' {SERVE} {}",
+            lab.display(),
+            lab.join("m.gguf").display()
+        );
+        fleet.join(&["--role=eval"], &[]);
+        let submit = [
+            "submit",
+            "--model=good",
+            "--method=direct",
+            "--problems=first.jsonl",
+            "--wait",
+        ];
+
+        for (weights, call_count) in [("old", 1), ("new", 2)] {
+            write(&place, "m.gguf", weights);
+            let worker = fleet.join(
+                &["--role=gen", "--no-stream", "--model=good", "--serve", &serve],
+                &[],
+            );
+            wait_until("the worker has joined", || {
+                fleet.worker_output(worker).contains("joined")
+            });
+
+            for _ in 0..2 {
+                let ran = fleet.client_in(&lab, &submit);
+                assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+                assert_eq!(events(&place, "call").len(), call_count, "{}", ran.stderr);
+            }
+            fleet.kill_worker(worker);
+        }
+    }
+
+    #[test]
+    fn open_run_waits_for_the_checkpoint_that_began_it() {
+        let (place, mut fleet) = (lab(), Fleet::start());
+        let lab = place.path().join("lab");
+        let serve = format!(
+            "env -C '{}' {SERVE} {}",
+            lab.display(),
+            lab.join("m.gguf").display()
+        );
+        let serve_weights = |fleet: &mut Fleet, weights: &str| {
+            write(&place, "m.gguf", weights);
+            fleet.join(
+                &[
+                    "--role=gen",
+                    "--slots=1",
+                    "--no-stream",
+                    "--model=good",
+                    "--serve",
+                    &serve,
+                ],
+                &[],
+            )
+        };
+        let wait_for_status = |fleet: &Fleet, text: &str| {
+            wait_until(text, || fleet.client(&["status", "last"]).stdout.contains(text));
+        };
+        fleet.join(&["--role=eval"], &[]);
+
+        let first = serve_weights(&mut fleet, "old");
+        let submit =
+            "submit --model=good --method=direct --problems=first.jsonl --samples=2 --budget-tokens=1 --wait";
+        let stopped = fleet.client_in(&lab, &Vec::from_iter(submit.split(' ')));
+        assert_eq!(
+            (stopped.code, events(&place, "call").len()),
+            (Some(3), 1),
+            "{stopped:#?}"
+        );
+        fleet.kill_worker(first);
+        fleet.kill_coordinator();
+        fleet.restart_coordinator();
+
+        serve_weights(&mut fleet, "new");
+        fleet.client(&["resume", "last", "--budget-tokens=100000000"]);
+        wait_for_status(&fleet, "checkpoint was overwritten");
+        assert_eq!(events(&place, "call").len(), 1);
+
+        serve_weights(&mut fleet, "old");
+        wait_for_status(&fleet, "100.00% of 2 finished");
+        assert_eq!(events(&place, "call").len(), 2);
+    }
 }

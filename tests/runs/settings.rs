@@ -7,10 +7,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, printed_command, workspace};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, json, printed_command, workspace, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 /// Between them, these runs change every setting that a flag can change without further files.
 const CHANGED_RUNS: [&str; 3] = [
@@ -179,7 +177,6 @@ fn settings_are_recorded_kept_and_reproduced() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn resumed_run_needs_its_interpreter() {
     let bench = Bench::new();
     let environment = |name: &str| {

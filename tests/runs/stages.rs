@@ -10,11 +10,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Request, ScriptedResponse};
 use roundhouse_tests::{
-    ProcessOutput, TestDir, assert_has, coordinator, entries, json, printed_command, wait_until,
+    ProcessOutput, TestDir, assert_has, coordinator, entries, json, printed_command, wait_until, write_rows,
 };
 use serde_json::json;
-
-use super::evaluating::write_rows;
 
 const FLAGS: &str = "--problems p.jsonl --model m --lang en --sequential";
 const AUTO: &str = "--against-sampling --baseline-samples auto";
@@ -212,30 +210,6 @@ fn later_stages_extend_only_the_curve() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn stages_are_derived_again_without_a_call() {
-    let comparison = Comparison::losing(&[]);
-    let flags = format!("{AUTO} --method self-repair --max-rounds 3");
-    comparison.run(&flags, 0);
-    let calls = comparison.calls();
-    let runs = comparison.runs("_direct_").len();
-    assert!(runs > 1);
-
-    comparison.run(&flags, 0);
-    assert_eq!(comparison.runs("_direct_").len(), runs);
-
-    assert_has(
-        &comparison.run(&format!("{flags} --tests public"), 0),
-        "at that cost",
-    );
-    assert_eq!(
-        (comparison.calls(), comparison.runs("_direct_").len()),
-        (calls, 2 * runs)
-    );
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn dear_method_needs_a_budget_and_survives_a_kill() {
     let comparison = Comparison::losing(&[]);
     let flags = format!("{AUTO} --ids hard --method mine.py:solve --method-arg calls=16");
@@ -266,7 +240,6 @@ fn dear_method_needs_a_budget_and_survives_a_kill() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn fleet_draws_stages_within_its_budget_and_repeats_losses() {
     // The second stage loses its first call, which follows the check of the model.
     let comparison = Comparison::losing(&[17]);
@@ -283,42 +256,6 @@ fn fleet_draws_stages_within_its_budget_and_repeats_losses() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn comparisons_that_plan_a_stage_at_once_share_its_samples() {
-    let are_submitted = Arc::new(AtomicBool::new(false));
-    let gate = Arc::clone(&are_submitted);
-    let stage_checks = AtomicUsize::new(0);
-    let server = ModelServer::start(move |request| {
-        if request.body.to_string().contains("This is") {
-            wait_until("both are submitted", || gate.load(Ordering::SeqCst));
-        } else if gate.load(Ordering::SeqCst) {
-            stage_checks.fetch_add(1, Ordering::SeqCst);
-            wait_until("both have planned a stage", || {
-                stage_checks.load(Ordering::SeqCst) >= 2
-            });
-        }
-        answer(request)
-    });
-    let comparison = Comparison {
-        server,
-        ..Comparison::losing(&[])
-    };
-    let fleet = comparison.fleet();
-
-    for ids in ["hard", "easy,hard"] {
-        let url = &fleet.url;
-        let line = format!("submit {FLAGS} {AUTO} --method ./four --ids {ids} --coordinator {url}");
-        comparison.command(&line, 0);
-    }
-    are_submitted.store(true, Ordering::SeqCst);
-    fleet.wait_for_rest();
-
-    // The larger comparison alone makes as many calls.
-    assert_eq!(comparison.calls(), 8 + 6 + 2 + 3);
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn losses_are_repeated_three_times_on_both_sides() {
     let comparison = Comparison::losing(&[2, 5, 6, 7, 8, 9]);
     let flags = "--against-sampling --baseline-samples 2 --ids easy --method chain-of-thought";
@@ -374,15 +311,6 @@ fn local_repeat_of_losses_keeps_crashes() {
 }
 
 #[test]
-fn submitted_repeat_of_losses_keeps_crashes() {
-    assert_crash_is_not_repeated(|comparison, flags| {
-        let fleet = comparison.fleet_with_function();
-        comparison.submit(&fleet, flags, 3)
-    });
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn both_sides_share_their_settings_and_the_latest_price() {
     let comparison = Comparison::losing(&[]);
     let flags =
@@ -410,86 +338,6 @@ fn both_sides_share_their_settings_and_the_latest_price() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn stored_comparison_keeps_its_settings() {
-    let comparison = Comparison::losing(&[]);
-    fs::write(comparison.place.path().join("e.toml"), "limit = 1").unwrap();
-
-    // These are the two runs that an earlier release made for the comparison.
-    comparison.run("--config e.toml --method self-repair", 0);
-    comparison.run("--config e.toml --method direct --samples 2", 0);
-
-    let flags = "--config e.toml --method self-repair --against-sampling --baseline-samples 2";
-    assert_has(&comparison.run(flags, 0), "keeps the settings of its stored run");
-    assert_eq!(comparison.calls(), 3);
-
-    comparison.run(&format!("{flags} --new"), 0);
-    assert!(!comparison.run(flags, 0).contains("keeps the settings"));
-    assert_eq!(comparison.calls(), 6);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn only_repeated_runs_keep_their_lower_limit() {
-    let (four, function) = ("./four", "mine.py:solve --method-arg calls=1");
-    let cases: [(&[&str], &str, usize); 4] = [
-        (&["./four --limit 1"], four, 8 + 4),
-        (&[function], function, 2 + 4),
-        // An earlier release has stopped before the baseline, or has made both runs.
-        (&[four], four, 4),
-        (&[four, "direct --samples 2"], four, 0),
-    ];
-
-    for (earlier_runs, method, new_calls) in cases {
-        let comparison = Comparison::losing(&[]);
-        fs::write(comparison.place.path().join("e.toml"), "limit = 2").unwrap();
-        for earlier in earlier_runs {
-            comparison.run(&format!("--config e.toml --method {earlier}"), 0);
-        }
-        let calls_before = comparison.calls();
-
-        let flags = format!("--config e.toml --method {method} --against-sampling --baseline-samples 2");
-        comparison.run(&flags, 0);
-        comparison.run(&flags, 0);
-
-        let limits = comparison.limits_since(calls_before);
-        assert_eq!(limits, vec![Some(32_768); new_calls], "{earlier_runs:?}");
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn stored_comparison_pays_only_for_further_baseline_samples() {
-    for is_on_fleet in [false, true] {
-        let comparison = Comparison::losing(&[]);
-        fs::write(comparison.place.path().join("e.toml"), "ids = 'hard'").unwrap();
-        let fleet = is_on_fleet.then(|| comparison.fleet());
-        let measure = |method: &str| {
-            let flags = format!("--config e.toml --method {method}");
-            match &fleet {
-                Some(fleet) => comparison.submit(fleet, &flags, 0),
-                None => comparison.run(&flags, 0),
-            }
-        };
-
-        // These are the two runs that an earlier release made for the comparison.
-        measure("./four");
-        measure("direct --samples 2");
-
-        for (samples, new_calls) in [("3", 1), ("auto", 2)] {
-            let calls_before = comparison.calls();
-            measure(&format!("./four --against-sampling --baseline-samples {samples}"));
-            assert_eq!(
-                comparison.limits_since(calls_before),
-                vec![Some(4_096); new_calls],
-                "{samples}"
-            );
-        }
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn no_stage_is_bought_from_another_model() {
     let comparison = Comparison::losing(&[]);
     let load = |root| {
@@ -515,23 +363,166 @@ fn no_stage_is_bought_from_another_model() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn quiet_command_says_why_it_asks_again_and_names_no_later_stage() {
-    let comparison = Comparison::losing(&[]);
-    let flags = format!("{AUTO} --ids hard --method mine.py:solve --method-arg calls=4");
-    comparison.run(&flags, 0);
-    assert_eq!(comparison.runs("_stage-").len(), 1);
-
-    let printed = comparison.run(&format!("{flags} --max-tokens 9000 -q --dry-run"), 0);
-    assert_has(&printed, "the model is asked again, because since `m_p_direct_");
-    assert!(!printed.contains("_stage-"), "{printed}");
-}
-
-#[test]
 fn evaluating_an_experiment_with_errors_again_keeps_its_exit_code() {
     let comparison = Comparison::losing(&[1, 2, 3, 4]);
     comparison.run("--method direct --generate-only", 3);
 
     comparison.command("evaluate --run out/e", 3);
     assert_has(&comparison.command("evaluate --run out/e", 3), "nothing to do");
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn stages_are_derived_again_without_a_call() {
+        let comparison = Comparison::losing(&[]);
+        let flags = format!("{AUTO} --method self-repair --max-rounds 3");
+        comparison.run(&flags, 0);
+        let calls = comparison.calls();
+        let runs = comparison.runs("_direct_").len();
+        assert!(runs > 1);
+
+        comparison.run(&flags, 0);
+        assert_eq!(comparison.runs("_direct_").len(), runs);
+
+        assert_has(
+            &comparison.run(&format!("{flags} --tests public"), 0),
+            "at that cost",
+        );
+        assert_eq!(
+            (comparison.calls(), comparison.runs("_direct_").len()),
+            (calls, 2 * runs)
+        );
+    }
+
+    #[test]
+    fn comparisons_that_plan_a_stage_at_once_share_its_samples() {
+        let are_submitted = Arc::new(AtomicBool::new(false));
+        let gate = Arc::clone(&are_submitted);
+        let stage_checks = AtomicUsize::new(0);
+        let server = ModelServer::start(move |request| {
+            if request.body.to_string().contains("This is") {
+                wait_until("both are submitted", || gate.load(Ordering::SeqCst));
+            } else if gate.load(Ordering::SeqCst) {
+                stage_checks.fetch_add(1, Ordering::SeqCst);
+                wait_until("both have planned a stage", || {
+                    stage_checks.load(Ordering::SeqCst) >= 2
+                });
+            }
+            answer(request)
+        });
+        let comparison = Comparison {
+            server,
+            ..Comparison::losing(&[])
+        };
+        let fleet = comparison.fleet();
+
+        for ids in ["hard", "easy,hard"] {
+            let url = &fleet.url;
+            let line = format!("submit {FLAGS} {AUTO} --method ./four --ids {ids} --coordinator {url}");
+            comparison.command(&line, 0);
+        }
+        are_submitted.store(true, Ordering::SeqCst);
+        fleet.wait_for_rest();
+
+        // The larger comparison alone makes as many calls.
+        assert_eq!(comparison.calls(), 8 + 6 + 2 + 3);
+    }
+
+    #[test]
+    fn submitted_repeat_of_losses_keeps_crashes() {
+        assert_crash_is_not_repeated(|comparison, flags| {
+            let fleet = comparison.fleet_with_function();
+            comparison.submit(&fleet, flags, 3)
+        });
+    }
+
+    #[test]
+    fn stored_comparison_keeps_its_settings() {
+        let comparison = Comparison::losing(&[]);
+        fs::write(comparison.place.path().join("e.toml"), "limit = 1").unwrap();
+
+        // These are the two runs that an earlier release made for the comparison.
+        comparison.run("--config e.toml --method self-repair", 0);
+        comparison.run("--config e.toml --method direct --samples 2", 0);
+
+        let flags = "--config e.toml --method self-repair --against-sampling --baseline-samples 2";
+        assert_has(&comparison.run(flags, 0), "keeps the settings of its stored run");
+        assert_eq!(comparison.calls(), 3);
+
+        comparison.run(&format!("{flags} --new"), 0);
+        assert!(!comparison.run(flags, 0).contains("keeps the settings"));
+        assert_eq!(comparison.calls(), 6);
+    }
+
+    #[test]
+    fn only_repeated_runs_keep_their_lower_limit() {
+        let (four, function) = ("./four", "mine.py:solve --method-arg calls=1");
+        let cases: [(&[&str], &str, usize); 4] = [
+            (&["./four --limit 1"], four, 8 + 4),
+            (&[function], function, 2 + 4),
+            // An earlier release has stopped before the baseline, or has made both runs.
+            (&[four], four, 4),
+            (&[four, "direct --samples 2"], four, 0),
+        ];
+
+        for (earlier_runs, method, new_calls) in cases {
+            let comparison = Comparison::losing(&[]);
+            fs::write(comparison.place.path().join("e.toml"), "limit = 2").unwrap();
+            for earlier in earlier_runs {
+                comparison.run(&format!("--config e.toml --method {earlier}"), 0);
+            }
+            let calls_before = comparison.calls();
+
+            let flags = format!("--config e.toml --method {method} --against-sampling --baseline-samples 2");
+            comparison.run(&flags, 0);
+            comparison.run(&flags, 0);
+
+            let limits = comparison.limits_since(calls_before);
+            assert_eq!(limits, vec![Some(32_768); new_calls], "{earlier_runs:?}");
+        }
+    }
+
+    #[test]
+    fn stored_comparison_pays_only_for_further_baseline_samples() {
+        for is_on_fleet in [false, true] {
+            let comparison = Comparison::losing(&[]);
+            fs::write(comparison.place.path().join("e.toml"), "ids = 'hard'").unwrap();
+            let fleet = is_on_fleet.then(|| comparison.fleet());
+            let measure = |method: &str| {
+                let flags = format!("--config e.toml --method {method}");
+                match &fleet {
+                    Some(fleet) => comparison.submit(fleet, &flags, 0),
+                    None => comparison.run(&flags, 0),
+                }
+            };
+
+            // These are the two runs that an earlier release made for the comparison.
+            measure("./four");
+            measure("direct --samples 2");
+
+            for (samples, new_calls) in [("3", 1), ("auto", 2)] {
+                let calls_before = comparison.calls();
+                measure(&format!("./four --against-sampling --baseline-samples {samples}"));
+                assert_eq!(
+                    comparison.limits_since(calls_before),
+                    vec![Some(4_096); new_calls],
+                    "{samples}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn quiet_command_says_why_it_asks_again_and_names_no_later_stage() {
+        let comparison = Comparison::losing(&[]);
+        let flags = format!("{AUTO} --ids hard --method mine.py:solve --method-arg calls=4");
+        comparison.run(&flags, 0);
+        assert_eq!(comparison.runs("_stage-").len(), 1);
+
+        let printed = comparison.run(&format!("{flags} --max-tokens 9000 -q --dry-run"), 0);
+        assert_has(&printed, "the model is asked again, because since `m_p_direct_");
+        assert!(!printed.contains("_stage-"), "{printed}");
+    }
 }

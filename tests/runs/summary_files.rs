@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use roundhouse_tests::{TestDir, entries, json};
+use roundhouse_tests::{TestDir, entries, json, write_rows};
 use serde_json::json;
 
-use super::evaluating::{contest_task, write_rows};
+use super::evaluating::contest_task;
 
 const ARCHIVE: &str = "problem_files.tar.zst";
 
@@ -93,7 +93,6 @@ fn archive_holds_the_usual_files() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn evaluated_samples_share_two_files() {
     let place = TestDir::new();
     // The padding spreads the samples over several frames of the archive.

@@ -7,10 +7,8 @@ use std::fs;
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse, UsageDialect};
-use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json, printed_command, wait_until};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json, printed_command, wait_until, write_rows};
 use serde_json::json;
-
-use super::evaluating::write_rows;
 
 const LOW: u64 = 4_096;
 const FORMER: u64 = 32_768;
@@ -111,7 +109,6 @@ impl Lab {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn every_method_repeats_one_call_and_then_starts_high() {
     for method in ["direct", "mine.py:solve"] {
         let lab = Lab::new(think);
@@ -134,34 +131,6 @@ fn every_method_repeats_one_call_and_then_starts_high() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn repeat_that_the_budget_stopped_starts_high_when_resumed() {
-    for method in ["direct", "mine.py:solve"] {
-        let lab = Lab::new(think);
-        let flags = format!("--method {method} --limit 1 --name study");
-
-        lab.run(&format!("{flags} --budget-tokens 1000"), 3);
-        assert_has(&lab.run(&format!("{flags} --budget-tokens 99000"), 0), "100.0");
-        assert_eq!(limits_sent(&lab.server), [LOW, HIGH], "{method}");
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn edited_method_reuses_long_answers_unless_its_limit_differs() {
-    let lab = Lab::new(think);
-    let flags = "--method mine.py:solve --limit 1 --name study";
-    lab.run(flags, 0);
-
-    lab.place.shell("echo '# An edit.' >> mine.py");
-    assert_has(&lab.run(flags, 0), "100.0");
-    assert_eq!(limits_sent(&lab.server), [LOW, HIGH]);
-
-    lab.run(&format!("{flags} --max-tokens 4096"), 0);
-    assert_eq!(limits_sent(&lab.server), [LOW, HIGH, LOW]);
-}
-
-#[test]
 fn check_reveals_reasoning_that_has_only_a_closing_mark() {
     let lab = Lab::new(|request| {
         let tokens = if request.is_check() { 50 } else { 5_000 };
@@ -173,7 +142,6 @@ fn check_reveals_reasoning_that_has_only_a_closing_mark() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn budget_counts_an_answer_without_usage_by_its_length() {
     let lab = Lab::new(|_| {
         let reply = Reply::text(RIGHT).with_reasoning_tokens(THOUGHT);
@@ -218,7 +186,6 @@ fn estimate_bounds_a_model_that_reasons() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn comparison_checks_once_and_never_asks_twice() {
     let lab = Lab::new(think);
 
@@ -229,22 +196,6 @@ fn comparison_checks_once_and_never_asks_twice() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn comparison_with_the_former_limit_keeps_it_for_new_methods() {
-    let lab = Lab::new(think);
-    // Release 0.7 has stored its default in this form.
-    lab.run(&format!("{COMPARISON} --name study --max-tokens 32768"), 0);
-
-    lab.run(&format!("{COMPARISON} --name study"), 0);
-    assert_eq!(limits_sent(&lab.server), [FORMER; 3]);
-
-    let plain = lab.run("--limit 1 --method direct --name study", 0);
-    assert_has(&plain, "keeps the token limits");
-    assert_eq!(limits_sent(&lab.server)[3..], [LOW, FORMER]);
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn long_answers_of_a_paid_model_need_a_budget() {
     let lab = Lab::new(think);
 
@@ -261,42 +212,6 @@ fn long_answers_of_a_paid_model_need_a_budget() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn fleet_chooses_the_same_limits() {
-    let server = ModelServer::start(think);
-    let mut fleet = Fleet::start();
-    write_inputs(&fleet.place);
-    let worker = format!(
-        "--role gen,eval --slots 1 --languages python3 --method mine.py:solve --endpoint lab={} --api-key-file lab=key",
-        server.url()
-    );
-    fleet.join(&worker.split(' ').collect::<Vec<_>>(), &[]);
-    wait_until("the worker has joined", || {
-        fleet.worker_output(0).contains("joined")
-    });
-    let client = |line: &str, code| output_of(fleet.client(&line.split(' ').collect::<Vec<_>>()), code);
-
-    let plain = format!("submit {FLAGS} --method mine.py:solve --wait");
-    assert_has(&client(&plain, 3), "the whole run would take about");
-    let run = fleet.runs()[0]["run"].as_str().unwrap().to_owned();
-    client(&format!("resume {run} --budget-tokens 200000"), 0);
-    assert_has(&client(&plain, 0), "(3/3)");
-    assert_eq!(limits_sent(&server), [LOW, HIGH, HIGH, HIGH]);
-
-    client(
-        &format!("submit {FLAGS} {COMPARISON} --budget-tokens 200000 --wait"),
-        0,
-    );
-    assert_eq!(limits_sent(&server)[4..], [HIGH; 3]);
-
-    write_livecodebench_problem(&fleet.place, "p.jsonl");
-    let flags = "--benchmark livecodebench:v6_only --name other --budget-tokens 200000 --wait";
-    let output = client(&format!("submit {FLAGS} {COMPARISON} {flags}"), 0);
-    assert_has(&output, "max-tokens: 131072 (protocol: 2000)");
-    assert!(!output.contains("32768"), "{output}");
-}
-
-#[test]
 fn report_names_the_raised_limit() {
     let lab = Lab::new(think);
     write_livecodebench_problem(&lab.place, "p.jsonl");
@@ -307,34 +222,113 @@ fn report_names_the_raised_limit() {
     assert_has(&report, "max-tokens: 131072 (protocol: 2000)");
 }
 
-#[test]
-fn reasoning_that_the_check_has_missed_gives_no_win() {
-    let lab = Lab::new(|request| {
-        if request.is_check() || request.prompt().ends_with("Be brief.") {
-            return ScriptedResponse::text(RIGHT);
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn repeat_that_the_budget_stopped_starts_high_when_resumed() {
+        for method in ["direct", "mine.py:solve"] {
+            let lab = Lab::new(think);
+            let flags = format!("--method {method} --limit 1 --name study");
+
+            lab.run(&format!("{flags} --budget-tokens 1000"), 3);
+            assert_has(&lab.run(&format!("{flags} --budget-tokens 99000"), 0), "100.0");
+            assert_eq!(limits_sent(&lab.server), [LOW, HIGH], "{method}");
         }
+    }
 
-        // Identical thoughts would look like a server that ignores the temperature.
-        let thoughts = format!("{} {}", request.number, "Hm. ".repeat(THOUGHT));
-        let reply = Reply::text(RIGHT).with_reasoning_tokens(THOUGHT);
-        ScriptedResponse::Reply(reply.with_reasoning(thoughts))
-    });
-    let method = "def solve(problem):\n    return problem.ask(problem.statement + ' Be brief.')\n";
-    fs::write(lab.place.path().join("mine.py"), method).unwrap();
-    write_problems(&lab.place, 8);
+    #[test]
+    fn edited_method_reuses_long_answers_unless_its_limit_differs() {
+        let lab = Lab::new(think);
+        let flags = "--method mine.py:solve --limit 1 --name study";
+        lab.run(flags, 0);
 
-    let output = lab.run(
-        "--method mine.py:solve --against-sampling --baseline-samples 2",
-        0,
-    );
-    assert_has(&output, "the check did not show that the model reasons");
+        lab.place.shell("echo '# An edit.' >> mine.py");
+        assert_has(&lab.run(flags, 0), "100.0");
+        assert_eq!(limits_sent(&lab.server), [LOW, HIGH]);
 
-    let settled = lab
-        .place
-        .shell(printed_command(&output, "coordinator run --against"));
-    assert_has(&output_of(settled, 0), "Pass@1: 100.00%");
-    assert_eq!(
-        limits_sent(&lab.server),
-        [[FORMER; 8 + 16], [HIGH; 8 + 16]].concat()
-    );
+        lab.run(&format!("{flags} --max-tokens 4096"), 0);
+        assert_eq!(limits_sent(&lab.server), [LOW, HIGH, LOW]);
+    }
+
+    #[test]
+    fn comparison_with_the_former_limit_keeps_it_for_new_methods() {
+        let lab = Lab::new(think);
+        // Release 0.7 has stored its default in this form.
+        lab.run(&format!("{COMPARISON} --name study --max-tokens 32768"), 0);
+
+        lab.run(&format!("{COMPARISON} --name study"), 0);
+        assert_eq!(limits_sent(&lab.server), [FORMER; 3]);
+
+        let plain = lab.run("--limit 1 --method direct --name study", 0);
+        assert_has(&plain, "keeps the token limits");
+        assert_eq!(limits_sent(&lab.server)[3..], [LOW, FORMER]);
+    }
+
+    #[test]
+    fn fleet_chooses_the_same_limits() {
+        let server = ModelServer::start(think);
+        let mut fleet = Fleet::start();
+        write_inputs(&fleet.place);
+        let worker = format!(
+            "--role gen,eval --slots 1 --languages python3 --method mine.py:solve --endpoint lab={} --api-key-file lab=key",
+            server.url()
+        );
+        fleet.join(&worker.split(' ').collect::<Vec<_>>(), &[]);
+        wait_until("the worker has joined", || {
+            fleet.worker_output(0).contains("joined")
+        });
+        let client = |line: &str, code| output_of(fleet.client(&line.split(' ').collect::<Vec<_>>()), code);
+
+        let plain = format!("submit {FLAGS} --method mine.py:solve --wait");
+        assert_has(&client(&plain, 3), "the whole run would take about");
+        let run = fleet.runs()[0]["run"].as_str().unwrap().to_owned();
+        client(&format!("resume {run} --budget-tokens 200000"), 0);
+        assert_has(&client(&plain, 0), "(3/3)");
+        assert_eq!(limits_sent(&server), [LOW, HIGH, HIGH, HIGH]);
+
+        client(
+            &format!("submit {FLAGS} {COMPARISON} --budget-tokens 200000 --wait"),
+            0,
+        );
+        assert_eq!(limits_sent(&server)[4..], [HIGH; 3]);
+
+        write_livecodebench_problem(&fleet.place, "p.jsonl");
+        let flags = "--benchmark livecodebench:v6_only --name other --budget-tokens 200000 --wait";
+        let output = client(&format!("submit {FLAGS} {COMPARISON} {flags}"), 0);
+        assert_has(&output, "max-tokens: 131072 (protocol: 2000)");
+        assert!(!output.contains("32768"), "{output}");
+    }
+
+    #[test]
+    fn reasoning_that_the_check_has_missed_gives_no_win() {
+        let lab = Lab::new(|request| {
+            if request.is_check() || request.prompt().ends_with("Be brief.") {
+                return ScriptedResponse::text(RIGHT);
+            }
+
+            // Identical thoughts would look like a server that ignores the temperature.
+            let thoughts = format!("{} {}", request.number, "Hm. ".repeat(THOUGHT));
+            let reply = Reply::text(RIGHT).with_reasoning_tokens(THOUGHT);
+            ScriptedResponse::Reply(reply.with_reasoning(thoughts))
+        });
+        let method = "def solve(problem):\n    return problem.ask(problem.statement + ' Be brief.')\n";
+        fs::write(lab.place.path().join("mine.py"), method).unwrap();
+        write_problems(&lab.place, 8);
+
+        let output = lab.run(
+            "--method mine.py:solve --against-sampling --baseline-samples 2",
+            0,
+        );
+        assert_has(&output, "the check did not show that the model reasons");
+
+        let settled = lab
+            .place
+            .shell(printed_command(&output, "coordinator run --against"));
+        assert_has(&output_of(settled, 0), "Pass@1: 100.00%");
+        assert_eq!(
+            limits_sent(&lab.server),
+            [[FORMER; 8 + 16], [HIGH; 8 + 16]].concat()
+        );
+    }
 }

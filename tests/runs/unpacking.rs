@@ -8,10 +8,8 @@ use roundhouse_proto::Digest;
 use roundhouse_tests::contest::write_files;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, json};
+use roundhouse_tests::{ProcessOutput, TestDir, coordinator, entries, json, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 const REFERENCE: &str = "run --model reference --method direct";
 
@@ -114,7 +112,6 @@ fn edit(path: &Path, old: &str, new: &str) {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn experiment_unpacks_each_problem_once() {
     let server = ModelServer::start(|_| ScriptedResponse::text("```python\nprint(input())\n```"));
     let place = TestDir::new();

@@ -2,13 +2,11 @@
 
 use std::fs;
 
-use roundhouse_tests::host;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
 use roundhouse_tests::skip::Need;
 use roundhouse_tests::{ProcessOutput, TestDir, assert_has};
+use roundhouse_tests::{host, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 /// Creates seven problems that ask for a function, and then two that read standard input.
 fn place_with_mixed_rows() -> TestDir {
@@ -38,7 +36,6 @@ fn run_in_cpp(place: &TestDir, flags: &str, code: i32) -> ProcessOutput {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn functions_are_left_out_and_counted() {
     if !host::has_program(Need::COMPILERS, "g++") {
         return;

@@ -3,10 +3,8 @@
 use std::fs;
 
 use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse, Tokens};
-use roundhouse_tests::{TestDir, assert_has, printed_command};
+use roundhouse_tests::{TestDir, assert_has, printed_command, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 const RIGHT: &str = "```python\nprint(2 * int(input()))\n```";
 const COMPARE: &str = "--method self-repair --against-sampling --baseline-samples 2";
@@ -73,30 +71,6 @@ fn experiment_grows_at_a_model_that_refuses_max_tokens() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn comparison_keeps_all_its_rounds_in_a_small_context() {
-    for wording in [
-        "The maximum context length is 6000 tokens, but you requested about SIZE tokens.",
-        "This does not fit into the context window.",
-    ] {
-        let lab = Lab::new(move |request| {
-            if size(request) > 6_000 {
-                return bad_request(&wording.replace("SIZE", &size(request).to_string()));
-            }
-            // Only the fourth round is right, and only if it has the whole conversation.
-            match request.messages().len() {
-                7 => ScriptedResponse::text(RIGHT),
-                messages => ScriptedResponse::text(format!("```python\nprint(-{messages})\n```")),
-            }
-        });
-
-        let output = lab.run(0, &format!("{COMPARE} --limit 1 --max-rounds 4"));
-        assert_has(&output, "self-repair scores 100.0 %");
-        assert!(!output.contains("max-tokens"), "{output}");
-    }
-}
-
-#[test]
 fn answer_cut_off_by_a_guessed_limit_is_an_error() {
     let lab = Lab::new(|request| {
         if size(request) > 700 {
@@ -121,31 +95,6 @@ fn answer_with_fingerprint(text: &str, fingerprint: &str) -> ScriptedResponse {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn win_over_other_weights_is_exploratory() {
-    // The vendor replaces the model after the check for reasoning and the method's eight answers.
-    let lab = Lab::new(|request| match request.number {
-        ..10 => answer_with_fingerprint(RIGHT, "fp_autumn"),
-        number => answer_with_fingerprint(&format!("print(-{number})"), "fp_winter"),
-    });
-    let flags = format!("{COMPARE} --max-rounds 1");
-
-    let output = lab.run(0, &flags);
-    assert_has(&output, "exploratory, because the model may have changed");
-    assert_has(
-        &output,
-        "The method got fp_autumn (8 answers); the baseline got fp_winter (16 answers).",
-    );
-
-    let confirmed = lab
-        .place
-        .shell(printed_command(&output, "coordinator run --against"))
-        .stdout;
-    assert_has(&confirmed, "No significant difference");
-    assert!(!confirmed.contains("fingerprint"), "{confirmed}");
-}
-
-#[test]
 fn new_fingerprint_causes_no_call() {
     let lab = Lab::new(|request| answer_with_fingerprint(RIGHT, &format!("fp_{}", request.number)));
     fs::write(lab.place.path().join("paper.toml"), "method = 'direct'").unwrap();
@@ -167,7 +116,6 @@ fn unknown_name_at_deepseek_stops_the_run_once() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn seed_preset_says_how_to_turn_reasoning_off() {
     // The reasoning cuts off only the plan, or every answer.
     for cut_off_calls in [1, usize::MAX] {
@@ -184,5 +132,56 @@ fn seed_preset_says_how_to_turn_reasoning_off() {
 
         let output = lab.run(0, &format!("--preset seed --limit 1 {flag}"));
         assert!(output.contains("100.00%") && !output.contains(flag), "{output}");
+    }
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn comparison_keeps_all_its_rounds_in_a_small_context() {
+        for wording in [
+            "The maximum context length is 6000 tokens, but you requested about SIZE tokens.",
+            "This does not fit into the context window.",
+        ] {
+            let lab = Lab::new(move |request| {
+                if size(request) > 6_000 {
+                    return bad_request(&wording.replace("SIZE", &size(request).to_string()));
+                }
+                // Only the fourth round is right, and only if it has the whole conversation.
+                match request.messages().len() {
+                    7 => ScriptedResponse::text(RIGHT),
+                    messages => ScriptedResponse::text(format!("```python\nprint(-{messages})\n```")),
+                }
+            });
+
+            let output = lab.run(0, &format!("{COMPARE} --limit 1 --max-rounds 4"));
+            assert_has(&output, "self-repair scores 100.0 %");
+            assert!(!output.contains("max-tokens"), "{output}");
+        }
+    }
+
+    #[test]
+    fn win_over_other_weights_is_exploratory() {
+        // The vendor replaces the model after the check for reasoning and the method's eight answers.
+        let lab = Lab::new(|request| match request.number {
+            ..10 => answer_with_fingerprint(RIGHT, "fp_autumn"),
+            number => answer_with_fingerprint(&format!("print(-{number})"), "fp_winter"),
+        });
+        let flags = format!("{COMPARE} --max-rounds 1");
+
+        let output = lab.run(0, &flags);
+        assert_has(&output, "exploratory, because the model may have changed");
+        assert_has(
+            &output,
+            "The method got fp_autumn (8 answers); the baseline got fp_winter (16 answers).",
+        );
+
+        let confirmed = lab
+            .place
+            .shell(printed_command(&output, "coordinator run --against"))
+            .stdout;
+        assert_has(&confirmed, "No significant difference");
+        assert!(!confirmed.contains("fingerprint"), "{confirmed}");
     }
 }

@@ -265,7 +265,6 @@ impl Lab {
 
 /// There are up to 36 runs on 2 to 6 slots. The newcomer is a new owner, or a new run of an old one.
 #[test]
-#[ignore = "slow tier"]
 fn newcomer_starts_within_two_rounds_and_no_slot_idles() {
     for seed in 1..=sample_or_whole(40, 4_000) {
         let mut rng = SeededRng::new(seed);

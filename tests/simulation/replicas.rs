@@ -131,7 +131,6 @@ fn unstreamed_calls_move_after_one_timeout() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn restarted_replica_gets_calls_again() {
     for fault in [Fault::Hangs, Fault::Answers500] {
         for layout in LAYOUTS {

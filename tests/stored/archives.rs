@@ -33,7 +33,6 @@ macro_rules! archives {
     ($($test:ident: $outcomes:literal, $flags:expr;)*) => {
         const TESTS: &[&str] = &[$(stringify!($test)),*];
         $(#[test]
-        #[ignore = "slow tier"]
         fn $test() {
             check(&file_of(stringify!($test)), $outcomes, &$flags);
         })*

@@ -35,34 +35,38 @@ fn cancelled_command_takes_the_samples_of_a_later_pilot() {
     assert_eq!(lab.model.bill().len(), 4);
 }
 
-#[test]
-fn higher_budget_leaves_a_replaced_comparison_paused() {
-    if !has_sandbox() {
-        return;
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn higher_budget_leaves_a_replaced_comparison_paused() {
+        if !has_sandbox() {
+            return;
+        }
+
+        let stopped = Submit {
+            experiment: Experiment::Comparison,
+            wording: Wording::Original,
+            problems: 2,
+            samples: 1,
+            budget_tokens: Some(TIGHT_BUDGET),
+        };
+        let larger = Submit {
+            samples: 2,
+            budget_tokens: Some(AMPLE_BUDGET),
+            ..stopped
+        };
+        let mut lab = Lab::start();
+
+        lab.run(&stopped.waiting_line());
+        lab.come_to_rest();
+        assert_eq!(lab.model.bill().len(), 1);
+
+        lab.finish(larger);
+        let bill = lab.model.bill();
+
+        lab.run(&format!("resume paper --budget-tokens {HIGHER_BUDGET}"));
+        lab.come_to_rest();
+        assert_eq!(lab.model.bill(), bill);
     }
-
-    let stopped = Submit {
-        experiment: Experiment::Comparison,
-        wording: Wording::Original,
-        problems: 2,
-        samples: 1,
-        budget_tokens: Some(TIGHT_BUDGET),
-    };
-    let larger = Submit {
-        samples: 2,
-        budget_tokens: Some(AMPLE_BUDGET),
-        ..stopped
-    };
-    let mut lab = Lab::start();
-
-    lab.run(&stopped.waiting_line());
-    lab.come_to_rest();
-    assert_eq!(lab.model.bill().len(), 1);
-
-    lab.finish(larger);
-    let bill = lab.model.bill();
-
-    lab.run(&format!("resume paper --budget-tokens {HIGHER_BUDGET}"));
-    lab.come_to_rest();
-    assert_eq!(lab.model.bill(), bill);
 }

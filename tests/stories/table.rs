@@ -47,51 +47,23 @@ const TABLE: &[(Stop, Detour, &[WayBack])] = &[
 ];
 
 #[test]
-#[ignore = "slow tier"]
 fn paused_experiment_pays_once() {
     play_all(Experiment::Plain, &[Pause]);
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn cancelled_experiment_pays_once() {
     play_all(Experiment::Plain, &[Cancel]);
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn experiment_out_of_budget_pays_once() {
     play_all(Experiment::Plain, &[Budget]);
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn killed_experiment_pays_once() {
     play_all(Experiment::Plain, &[KillClient, KillCoordinator]);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn paused_comparison_pays_once() {
-    play_all(Experiment::Comparison, &[Pause]);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn cancelled_comparison_pays_once() {
-    play_all(Experiment::Comparison, &[Cancel]);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn comparison_out_of_budget_pays_once() {
-    play_all(Experiment::Comparison, &[Budget]);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn killed_comparison_pays_once() {
-    play_all(Experiment::Comparison, &[KillClient, KillCoordinator]);
 }
 
 /// Plays every story that has one of the `stops`, even after a story has failed.
@@ -134,4 +106,28 @@ fn ends_well(story: Story) -> bool {
     let playing = player.spawn(move || story.play()).unwrap();
 
     playing.join().is_ok()
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn paused_comparison_pays_once() {
+        play_all(Experiment::Comparison, &[Pause]);
+    }
+
+    #[test]
+    fn cancelled_comparison_pays_once() {
+        play_all(Experiment::Comparison, &[Cancel]);
+    }
+
+    #[test]
+    fn comparison_out_of_budget_pays_once() {
+        play_all(Experiment::Comparison, &[Budget]);
+    }
+
+    #[test]
+    fn killed_comparison_pays_once() {
+        play_all(Experiment::Comparison, &[KillClient, KillCoordinator]);
+    }
 }

@@ -1,6 +1,7 @@
 //! Shared support for end-to-end tests. Builds the executables once, and gives each test its own working directory.
 
 pub mod browser;
+pub mod cluster;
 pub mod contest;
 pub mod emulator;
 pub mod encodings;
@@ -227,6 +228,13 @@ pub fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "no `{part}` in:\n{text}");
 }
 
+/// Counts the lines that contain any of `words`, like `grep -c`.
+pub fn grep(text: &str, words: &[&str]) -> usize {
+    text.lines()
+        .filter(|line| words.iter().any(|word| line.contains(word)))
+        .count()
+}
+
 /// Returns the first text in backticks that begins with `start`.
 ///
 /// # Panics
@@ -286,6 +294,12 @@ pub fn runs(outputs: &Path) -> Vec<String> {
 pub fn json(path: &Path) -> serde_json::Value {
     let text = std::fs::read(path).unwrap_or_else(|error| panic!("read {}: {error}", path.display()));
     serde_json::from_slice(&text).unwrap_or_else(|error| panic!("parse {}: {error}", path.display()))
+}
+
+/// Writes a JSON Lines file.
+pub fn write_rows(place: &TestDir, name: &str, rows: &[serde_json::Value]) {
+    let lines: String = rows.iter().map(|row| format!("{row}\n")).collect();
+    std::fs::write(place.path().join(name), lines).expect("the test's directory is writable");
 }
 
 /// Waits until a condition holds. After [`WAIT_MAX`], panics with a message that includes `what`.

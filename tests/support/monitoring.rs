@@ -1,9 +1,12 @@
-//! Reads a process's metrics and health check over HTTP, as Prometheus and service managers do.
+//! Reads a process's metrics, health check and pages over HTTP.
 
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
+use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::process::Stdio;
 use std::time::Duration;
+
+use crate::{TestDir, coordinator};
 
 /// Time limit for a response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -147,4 +150,23 @@ fn assert_adds_up(name: &str, figure: &ScrapedMetric) {
 pub fn sum(figures: &BTreeMap<String, ScrapedMetric>, name: &str) -> f64 {
     let figure = figures.get(name).unwrap_or_else(|| panic!("there is no {name}"));
     figure.values.values().sum()
+}
+
+/// Starts the viewer in `place`, and returns the pages at these addresses.
+pub fn viewed(place: &TestDir, addresses: &[String]) -> Vec<String> {
+    let mut view = place.command(&coordinator());
+    view.args(["view", "-q", "--listen", "127.0.0.1:0"])
+        .stdout(Stdio::piped());
+    let mut view = view.spawn().expect("the viewer starts");
+    let mut site = String::new();
+    BufReader::new(view.stdout.as_mut().expect("its output is piped"))
+        .read_line(&mut site)
+        .expect("it prints a line");
+    let host = site.trim().split('/').nth(2).expect("that line is its address");
+
+    let pages: Vec<_> = addresses.iter().map(|address| page(host, address).1).collect();
+    view.kill().expect("it can be killed");
+    view.wait().expect("it is our child");
+
+    pages
 }

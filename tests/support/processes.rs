@@ -2,8 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::process::Child;
 
 use rustix::process::{Pid, Signal, kill_process};
+
+/// Child processes that are killed on drop.
+pub struct KillOnDrop(pub Vec<Child>);
+
+impl Drop for KillOnDrop {
+    fn drop(&mut self) {
+        for child in &mut self.0 {
+            kill_9(child.id());
+            let _ = child.wait();
+        }
+    }
+}
 
 /// Kills a process with SIGKILL. Does nothing if the process has already exited.
 pub fn kill_9(pid: u32) {

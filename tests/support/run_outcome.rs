@@ -1,11 +1,11 @@
 //! The outcome of a run, excluding anything that can differ between two runs with the same model replies.
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use crate::{TestDir, coordinator, json};
+use crate::{TestDir, coordinator, entries, json};
 
 /// The outcome of one problem.
 #[derive(Clone, Debug, PartialEq)]
@@ -90,4 +90,21 @@ pub fn assert_calls_are_unique(run_dir: &Path) {
     calls.sort();
     calls.dedup();
     assert_eq!(calls.len(), n, "a call appears twice");
+}
+
+/// Returns the directories of the completed rounds.
+pub fn rounds(run_dir: &Path) -> Vec<PathBuf> {
+    let problems = entries(run_dir)
+        .into_iter()
+        .filter(|name| name.starts_with("problem_"));
+    let rounds = problems.flat_map(|problem| {
+        let problem = run_dir.join(problem);
+        let names = entries(&problem)
+            .into_iter()
+            .filter(|name| name.starts_with("round_"));
+        names.map(move |name| problem.join(name)).collect::<Vec<_>>()
+    });
+    rounds
+        .filter(|round| round.join("tests_raw.txt").exists())
+        .collect()
 }

@@ -1,4 +1,4 @@
-//! Checks the structure of the manual: its links and its index. `cluster/readme.rs` checks its commands.
+//! Checks the structure of the manual: its links and its index. A unit test of the command line checks its commands.
 
 use std::fs;
 use std::path::Path;

@@ -129,7 +129,6 @@ async fn assert_judged(pool: &SandboxPool, language: Language, samples: &[Sample
 }
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn ordinary_cpp_programs_get_expected_verdicts() {
     let Some(pool) = pool_of(Language::Cpp) else {
         return;
@@ -139,7 +138,6 @@ async fn ordinary_cpp_programs_get_expected_verdicts() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn hostile_cpp_programs_are_contained() {
     let Some(pool) = pool_of(Language::Cpp) else {
         return;
@@ -152,7 +150,6 @@ async fn hostile_cpp_programs_are_contained() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn every_language_gets_expected_verdicts() {
     for (turn, (language, file)) in CORPUS.into_iter().enumerate() {
         let language = language.parse().unwrap();
@@ -168,7 +165,6 @@ async fn every_language_gets_expected_verdicts() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn common_competitive_programming_idioms_pass() {
     for sample in samples(include_str!("languages/corpus/contest.txt")) {
         let language = sample.expected.parse().unwrap();

@@ -6,7 +6,6 @@ mod checking;
 mod functions;
 mod joining;
 mod judging;
-mod languages;
 mod leaks;
 mod playing;
 mod poorer_host;

@@ -114,7 +114,6 @@ fn compile_result_is_reported_separately() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn failed_java_assertion_fails_the_program() {
     if !host::has_program(Need::COMPILERS, "javac") {
         return;

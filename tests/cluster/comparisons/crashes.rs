@@ -17,7 +17,6 @@ fn die_before(study: &mut Study, step: &str) {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn no_crash_changes_the_conclusion_or_the_bill() {
     let mut study = Study::on(Fleet::start());
     study.submit_until(3);
@@ -64,7 +63,6 @@ fn crash_adds_no_repeat() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn standby_finishes_the_comparison_on_its_own_host() {
     let Some(postgres) = PostgresServer::start() else {
         return;

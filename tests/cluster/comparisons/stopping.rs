@@ -10,55 +10,6 @@ use super::study::{ALL_CALLS, BEFORE_STAGES, Study};
 use crate::cluster::assert_code;
 
 #[test]
-#[ignore = "slow tier"]
-fn pausing_or_cancelling_a_finished_run_stops_the_stages() {
-    let mut study = Study::on(Fleet::start());
-    study.submit_until(BEFORE_STAGES - 1);
-    let method = study.id(0);
-    wait_until("the method is complete", || {
-        study.fleet.runs()[0]["state"] == "complete"
-    });
-
-    study.command(&format!("pause {method}"), 0);
-    assert_has(&study.submit("", 0), "is paused");
-    assert_eq!((study.finish(), study.checks()), (BEFORE_STAGES, 2));
-
-    study.allow(BEFORE_STAGES);
-    study.command(&format!("resume {method}"), 0);
-    study.wait_for_call(BEFORE_STAGES + 1);
-    assert_has(
-        &study.command(&format!("cancel {method}"), 0),
-        "no further stages",
-    );
-
-    study.fleet.kill_coordinator();
-    study.fleet.restart_coordinator();
-    assert_eq!(study.finish(), BEFORE_STAGES + 2);
-    assert_has(
-        &study.command("status", 0),
-        &format!(
-            "stopped: the comparison gets no further stages or repeats, because run {method:.8} was cancelled"
-        ),
-    );
-
-    study.submit("", 0);
-    assert_eq!(study.finish(), ALL_CALLS);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn deleted_run_is_not_drawn_again() {
-    for (deleted, calls) in [(0, BEFORE_STAGES + 2), (2, BEFORE_STAGES + 1)] {
-        let study = Study::on(Fleet::start());
-        study.submit_until(BEFORE_STAGES);
-
-        study.command(&format!("runs delete --force {}", study.id(deleted)), 0);
-        assert_eq!((study.finish(), study.fleet.runs().len()), (calls, 2));
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn stages_have_the_submitters_rights_until_those_are_revoked() {
     let study = Study::on(Fleet::start_with(&["--secure"]));
     let shell = |words: &str| study.fleet.place.shell(&format!("coordinator {words}"));
@@ -85,7 +36,6 @@ fn stages_have_the_submitters_rights_until_those_are_revoked() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn edit_or_new_draw_stops_the_earlier_comparison() {
     for (wording, flags, reason) in [
         ("Mine! ", "", "another version"),
@@ -122,4 +72,54 @@ fn lower_budget_of_a_later_command_limits_the_earlier_comparison() {
         "submit --problems sums.jsonl --model other --against-sampling --name paper --budget-tokens 1";
     assert_has(&study.command(later, 0), "still goes on");
     assert_eq!(study.finish(), BEFORE_STAGES);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn pausing_or_cancelling_a_finished_run_stops_the_stages() {
+        let mut study = Study::on(Fleet::start());
+        study.submit_until(BEFORE_STAGES - 1);
+        let method = study.id(0);
+        wait_until("the method is complete", || {
+            study.fleet.runs()[0]["state"] == "complete"
+        });
+
+        study.command(&format!("pause {method}"), 0);
+        assert_has(&study.submit("", 0), "is paused");
+        assert_eq!((study.finish(), study.checks()), (BEFORE_STAGES, 2));
+
+        study.allow(BEFORE_STAGES);
+        study.command(&format!("resume {method}"), 0);
+        study.wait_for_call(BEFORE_STAGES + 1);
+        assert_has(
+            &study.command(&format!("cancel {method}"), 0),
+            "no further stages",
+        );
+
+        study.fleet.kill_coordinator();
+        study.fleet.restart_coordinator();
+        assert_eq!(study.finish(), BEFORE_STAGES + 2);
+        assert_has(
+            &study.command("status", 0),
+            &format!(
+                "stopped: the comparison gets no further stages or repeats, because run {method:.8} was cancelled"
+            ),
+        );
+
+        study.submit("", 0);
+        assert_eq!(study.finish(), ALL_CALLS);
+    }
+
+    #[test]
+    fn deleted_run_is_not_drawn_again() {
+        for (deleted, calls) in [(0, BEFORE_STAGES + 2), (2, BEFORE_STAGES + 1)] {
+            let study = Study::on(Fleet::start());
+            study.submit_until(BEFORE_STAGES);
+
+            study.command(&format!("runs delete --force {}", study.id(deleted)), 0);
+            assert_eq!((study.finish(), study.fleet.runs().len()), (calls, 2));
+        }
+    }
 }

@@ -39,7 +39,6 @@ fn finished_run_is_judged_again_and_counted_after_its_deletion() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn run_that_cannot_fit_is_refused_at_once() {
     let place = TestDir::new();
     write_sums(&place, 5_000);

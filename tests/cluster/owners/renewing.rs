@@ -50,7 +50,6 @@ fn submitted(fleet: &Fleet, who: &str, flags: &str) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn new_measures_an_unseen_edit_and_keeps_the_baseline() {
     let mut fleet = lab_with_experiment();
     let dir = fleet.place.path().to_owned();
@@ -114,7 +113,6 @@ fn repeated_command_finds_the_renewed_run_of_its_name() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn new_cancels_only_the_open_runs_of_its_owner() {
     let fleet = lab_with_experiment();
     let of_ben = submitted(&fleet, "ben", "");
@@ -175,32 +173,36 @@ fn interrupted_new_never_brings_back_an_old_run() {
     );
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn dry_run_estimates_only_missing_samples_and_changes_nothing() {
-    let mut fleet = lab_with_experiment();
-    let estimate =
-        |fleet: &Fleet, flags: &str| done(fleet, "anna", &format!("{EXPERIMENT} --dry-run {flags}")).stdout;
+mod sweeps {
+    use super::*;
 
-    submitted(&fleet, "anna", "--limit 1");
-    assert_has(&estimate(&fleet, "--limit 1"), "is running already");
-    assert_has(
-        &estimate(&fleet, "--limit 1 --new"),
-        "all of these runs: rough estimate for 2 samples",
-    );
+    #[test]
+    fn dry_run_estimates_only_missing_samples_and_changes_nothing() {
+        let mut fleet = lab_with_experiment();
+        let estimate = |fleet: &Fleet, flags: &str| {
+            done(fleet, "anna", &format!("{EXPERIMENT} --dry-run {flags}")).stdout
+        };
 
-    let server = join(&mut fleet, &[]);
-    done(&fleet, "anna", &format!("{EXPERIMENT} --limit 1 --wait"));
-    assert_eq!(estimate(&fleet, "--limit 1").matches(": complete").count(), 2);
-    assert_has(
-        &estimate(&fleet, "--wait"),
-        "(has 1 of 2 samples): rough estimate for 1 sample, 2 at a time",
-    );
+        submitted(&fleet, "anna", "--limit 1");
+        assert_has(&estimate(&fleet, "--limit 1"), "is running already");
+        assert_has(
+            &estimate(&fleet, "--limit 1 --new"),
+            "all of these runs: rough estimate for 2 samples",
+        );
 
-    let plain = "submit --problems sums.jsonl --model a --price 1,2 --dry-run";
-    assert_has(&done(&fleet, "client", plain).stdout, "cost ");
-    assert_code(&ask(&fleet, "anna", &format!("{plain} --json")), 2);
+        let server = join(&mut fleet, &[]);
+        done(&fleet, "anna", &format!("{EXPERIMENT} --limit 1 --wait"));
+        assert_eq!(estimate(&fleet, "--limit 1").matches(": complete").count(), 2);
+        assert_has(
+            &estimate(&fleet, "--wait"),
+            "(has 1 of 2 samples): rough estimate for 1 sample, 2 at a time",
+        );
 
-    assert_eq!(listed(&fleet, "admin", "status --json", "state"), ["complete"; 2]);
-    assert_eq!(server.requests().len(), 2);
+        let plain = "submit --problems sums.jsonl --model a --price 1,2 --dry-run";
+        assert_has(&done(&fleet, "client", plain).stdout, "cost ");
+        assert_code(&ask(&fleet, "anna", &format!("{plain} --json")), 2);
+
+        assert_eq!(listed(&fleet, "admin", "status --json", "state"), ["complete"; 2]);
+        assert_eq!(server.requests().len(), 2);
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests how a run's API is chosen: from the environment, on a cluster, and when the server requires a different API.
 
 use roundhouse_proto::ApiFormat;
+use roundhouse_tests::cluster::write_sums;
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::sessions::Sessions;
 use roundhouse_tests::model_server::{ModelServer, Reply, Request, ScriptedResponse};
@@ -9,7 +10,6 @@ use serde_json::json;
 use super::{
     DECOY, KEY, assert_exits_with, column, command, place_with, run, solving_server, summary, write_problems,
 };
-use crate::cluster::write_sums;
 
 #[test]
 fn anthropic_key_is_used_only_as_fallback() {
@@ -38,7 +38,6 @@ fn anthropic_key_is_used_only_as_fallback() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn error_for_wrong_api_suggests_right_flag() {
     let responses = "This model is only supported in v1/responses and not in v1/chat/completions.";
     let base = "This is not a chat model and thus not supported in the v1/chat/completions endpoint. Did you mean to \

@@ -67,62 +67,66 @@ fn cases() -> Vec<(ScriptedResponse, [&'static str; 4])> {
     ]
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn vendor_sdks_parse_mock_responses() {
-    let place = TestDir::new();
-    let python = std::env::var_os("ROUNDHOUSE_TEST_PYTHON").map_or("python3".into(), PathBuf::from);
-    let find = "from importlib.util import find_spec; assert find_spec('openai') and find_spec('anthropic')";
-    let found = place.command(&python).args(["-c", find]).output();
-    let has_sdks = found.is_ok_and(|found| found.status.success());
-    if !Need::PYTHON_PACKAGES.check(has_sdks, "Python lacks `openai` or `anthropic`") {
-        return;
-    }
-    // Each prompt is its case number, padded so that the server reports part of the prompt as cached.
-    let prompts = (0..cases().len()).map(|n| format!("{n:0200}"));
-    let server =
-        ModelServer::start(
-            |request| match cases().swap_remove(request.prompt().parse().unwrap()).0 {
-                ScriptedResponse::FaultInStream { .. } | ScriptedResponse::ErrorInStream { .. }
-                    if !request.is_stream() =>
-                {
-                    ScriptedResponse::text(TEXT)
-                }
-                answer => answer,
-            },
-        );
-    let mut command = place.command(&python);
-    command.arg(workspace().join("tests/runs/apis/sdks.py"));
-    command.arg(server.address().to_string()).args(prompts);
-    let ran = ProcessOutput::of(command.env("no_proxy", "127.0.0.1").output().unwrap());
-    assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+mod sweeps {
+    use super::*;
 
-    let read: Value = serde_json::from_str(&ran.stdout).unwrap();
-    let requests = server.requests();
-    for (column, api) in ApiFormat::VARIANTS.iter().copied().enumerate() {
-        let request = requests.iter().find(|request| request.api() == api).unwrap();
-        for (n, (answer, ends)) in cases().into_iter().enumerate() {
-            let (read, end) = (&read[api.as_ref()][n], ends[column]);
-            let ScriptedResponse::Reply(reply) = &answer else {
-                assert_eq!(read[1], end, "{api:?} {answer:?}");
-                continue;
-            };
-            let Tokens {
-                input,
-                cached,
-                cache_write,
-                output,
-                reasoning,
-                ..
-            } = Tokens::of(request, reply);
-            let is_shown = match api {
-                ApiFormat::Chat => reply.reasoning.is_some() && reply.shown == ReasoningVisibility::Raw,
-                ApiFormat::Completions => false,
-                ApiFormat::Responses | ApiFormat::Messages => reply.reasoning.is_some(),
-            };
-            let expected = json!({"text": TEXT, "reasoning": if is_shown { THOUGHT } else { "" }, "end": end,
-                                  "tokens": [input, cached, cache_write, output, reasoning]});
-            assert_eq!(read, &json!([expected, expected]), "{api:?} {answer:?}");
+    #[test]
+    fn vendor_sdks_parse_mock_responses() {
+        let place = TestDir::new();
+        let python = std::env::var_os("ROUNDHOUSE_TEST_PYTHON").map_or("python3".into(), PathBuf::from);
+        let find =
+            "from importlib.util import find_spec; assert find_spec('openai') and find_spec('anthropic')";
+        let found = place.command(&python).args(["-c", find]).output();
+        let has_sdks = found.is_ok_and(|found| found.status.success());
+        if !Need::PYTHON_PACKAGES.check(has_sdks, "Python lacks `openai` or `anthropic`") {
+            return;
+        }
+        // Each prompt is its case number, padded so that the server reports part of the prompt as cached.
+        let prompts = (0..cases().len()).map(|n| format!("{n:0200}"));
+        let server =
+            ModelServer::start(
+                |request| match cases().swap_remove(request.prompt().parse().unwrap()).0 {
+                    ScriptedResponse::FaultInStream { .. } | ScriptedResponse::ErrorInStream { .. }
+                        if !request.is_stream() =>
+                    {
+                        ScriptedResponse::text(TEXT)
+                    }
+                    answer => answer,
+                },
+            );
+        let mut command = place.command(&python);
+        command.arg(workspace().join("tests/runs/apis/sdks.py"));
+        command.arg(server.address().to_string()).args(prompts);
+        let ran = ProcessOutput::of(command.env("no_proxy", "127.0.0.1").output().unwrap());
+        assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+
+        let read: Value = serde_json::from_str(&ran.stdout).unwrap();
+        let requests = server.requests();
+        for (column, api) in ApiFormat::VARIANTS.iter().copied().enumerate() {
+            let request = requests.iter().find(|request| request.api() == api).unwrap();
+            for (n, (answer, ends)) in cases().into_iter().enumerate() {
+                let (read, end) = (&read[api.as_ref()][n], ends[column]);
+                let ScriptedResponse::Reply(reply) = &answer else {
+                    assert_eq!(read[1], end, "{api:?} {answer:?}");
+                    continue;
+                };
+                let Tokens {
+                    input,
+                    cached,
+                    cache_write,
+                    output,
+                    reasoning,
+                    ..
+                } = Tokens::of(request, reply);
+                let is_shown = match api {
+                    ApiFormat::Chat => reply.reasoning.is_some() && reply.shown == ReasoningVisibility::Raw,
+                    ApiFormat::Completions => false,
+                    ApiFormat::Responses | ApiFormat::Messages => reply.reasoning.is_some(),
+                };
+                let expected = json!({"text": TEXT, "reasoning": if is_shown { THOUGHT } else { "" }, "end": end,
+                                      "tokens": [input, cached, cache_write, output, reasoning]});
+                assert_eq!(read, &json!([expected, expected]), "{api:?} {answer:?}");
+            }
         }
     }
 }

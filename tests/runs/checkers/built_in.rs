@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{TestDir, assert_has, entries, json, workspace};
 use serde_json::{Value, json};
 
@@ -152,19 +153,18 @@ fn every_problem_with_several_answers_has_a_rule_and_a_right_output() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn code_contests_accepts_right_outputs_and_rejects_wrong_ones() {
     assert_labelled_verdicts(CODE_CONTESTS);
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn livecodebench_accepts_right_outputs_and_rejects_wrong_ones() {
     assert_labelled_verdicts(LIVECODEBENCH);
 }
 
 fn assert_labelled_verdicts(benchmark: &str) {
-    let problems = problem_files(benchmark);
+    let problems = problem_files(benchmark).into_iter();
+    let problems: Vec<Value> = problems.step_by(sample_or_whole(4, 1)).collect();
     let mut samples = Vec::new();
     for problem in &problems {
         for output in labelled_outputs(problem) {
@@ -221,7 +221,6 @@ fn illegal_test_waives_only_the_rule_that_its_expected_output_breaks() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn failure_on_an_illegal_test_names_the_broken_constraint() {
     let problems = problem_files(CODE_CONTESTS);
     let mut rows = Vec::new();

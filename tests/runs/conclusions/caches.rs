@@ -24,7 +24,6 @@ fn write_method(place: &TestDir) -> String {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn win_is_exploratory_until_the_cache_is_moved() {
     let (place, server) = prepared(4);
     let command = format!(
@@ -50,104 +49,105 @@ fn win_is_exploratory_until_the_cache_is_moved() {
     assert!(confirmed.contains(BETTER), "{confirmed}");
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn later_run_reveals_the_cache_of_a_win() {
-    let (place, server) = prepared(4);
-    let flags = format!("--method {} --base-url {}", write_method(&place), server.url());
-    let filling = format!("run --problems p.jsonl --model m {flags}");
-    printed(&place, &format!("{filling} --output-dir elsewhere"));
-    printed(&place, &format!("run {FLAGS} {flags}"));
+mod sweeps {
+    use super::*;
 
-    fs::remove_dir_all(place.path().join("kept")).unwrap();
-    printed(&place, &format!("{filling} --limit 1"));
+    #[test]
+    fn later_run_reveals_the_cache_of_a_win() {
+        let (place, server) = prepared(4);
+        let flags = format!("--method {} --base-url {}", write_method(&place), server.url());
+        let filling = format!("run --problems p.jsonl --model m {flags}");
+        printed(&place, &format!("{filling} --output-dir elsewhere"));
+        printed(&place, &format!("run {FLAGS} {flags}"));
 
-    let [method, baseline] = ["mine", "_direct_"].map(|part| run_dir(&place, part));
-    for command in [
-        format!("run {FLAGS} {flags}"),
-        format!("compare {method} {baseline}"),
-    ] {
-        let output = printed(&place, &command);
-        assert!(output.contains(DOUBTED), "{output}");
-    }
-}
+        fs::remove_dir_all(place.path().join("kept")).unwrap();
+        printed(&place, &format!("{filling} --limit 1"));
 
-#[test]
-#[ignore = "slow tier"]
-fn samples_of_a_problem_must_not_share_a_cache() {
-    let (place, server) = prepared(4);
-    let method = write_method(&place);
-
-    let flags = format!(
-        "--samples 2 --sequential --method {method} --base-url {}",
-        server.url()
-    );
-    let output = printed(&place, &format!("run {FLAGS} {flags}"));
-    assert!(
-        output.contains(DOUBTED) && output.contains("stop the method from using"),
-        "{output}"
-    );
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn fleet_knows_the_cache_of_another_experiment() {
-    let (place, server) = prepared(4);
-    let endpoint = format!("lab={}", server.url());
-    let method = write_method(&place);
-    let mut fleet = Fleet::start();
-    fleet.join(
-        &[
-            "--role",
-            "gen,eval",
-            "--slots",
-            "2",
-            "--endpoint",
-            &endpoint,
-            "--method",
-            &method,
-        ],
-        &[],
-    );
-
-    let submit = |flags: &str| {
-        let command = format!("submit {FLAGS} --method {method} {flags}");
-        let ran = fleet.client_in(place.path(), &command.split(' ').collect::<Vec<_>>());
-        ran.stdout + &ran.stderr
-    };
-    for (flags, expected) in [
-        ("--wait", BETTER),
-        ("--wait --name again", DOUBTED),
-        ("--dry-run --name third", "both read and wrote"),
-    ] {
-        let output = submit(flags);
-        assert!(output.contains(expected), "{output}");
+        let [method, baseline] = ["mine", "_direct_"].map(|part| run_dir(&place, part));
+        for command in [
+            format!("run {FLAGS} {flags}"),
+            format!("compare {method} {baseline}"),
+        ] {
+            let output = printed(&place, &command);
+            assert!(output.contains(DOUBTED), "{output}");
+        }
     }
 
-    fs::remove_dir_all(place.path().join("kept")).unwrap();
-    let calls_before = server.requests().len();
-    let repeated = submit("--wait --name again");
-    assert!(
-        repeated.contains("also reads") && repeated.contains("has spent nothing"),
-        "{repeated}"
-    );
-    assert_eq!(server.requests().len(), calls_before);
-}
+    #[test]
+    fn samples_of_a_problem_must_not_share_a_cache() {
+        let (place, server) = prepared(4);
+        let method = write_method(&place);
 
-#[test]
-fn first_sentence_names_the_retried_model() {
-    let (place, server) = prepared(4);
-    let method = "def solve(problem): return problem.ask('Please', role='coder')";
-    fs::write(place.path().join("mine.py"), method).unwrap();
+        let flags = format!(
+            "--samples 2 --sequential --method {method} --base-url {}",
+            server.url()
+        );
+        let output = printed(&place, &format!("run {FLAGS} {flags}"));
+        assert!(
+            output.contains(DOUBTED) && output.contains("stop the method from using"),
+            "{output}"
+        );
+    }
 
-    let flags = "--method mine.py:solve --model-for coder=cheap --price m=3,15 --price cheap=1,1";
-    let output = printed(
-        &place,
-        &format!("run {FLAGS} {flags} --base-url {}", server.url()),
-    );
-    assert!(
-        output.contains("is better than retrying the model m at the same cost."),
-        "{output}"
-    );
-    assert!(printed(&place, "compare --table baseline_outputs").contains("Only the model m was retried"));
+    #[test]
+    fn fleet_knows_the_cache_of_another_experiment() {
+        let (place, server) = prepared(4);
+        let endpoint = format!("lab={}", server.url());
+        let method = write_method(&place);
+        let mut fleet = Fleet::start();
+        fleet.join(
+            &[
+                "--role",
+                "gen,eval",
+                "--slots",
+                "2",
+                "--endpoint",
+                &endpoint,
+                "--method",
+                &method,
+            ],
+            &[],
+        );
+
+        let submit = |flags: &str| {
+            let command = format!("submit {FLAGS} --method {method} {flags}");
+            let ran = fleet.client_in(place.path(), &command.split(' ').collect::<Vec<_>>());
+            ran.stdout + &ran.stderr
+        };
+        for (flags, expected) in [
+            ("--wait", BETTER),
+            ("--wait --name again", DOUBTED),
+            ("--dry-run --name third", "both read and wrote"),
+        ] {
+            let output = submit(flags);
+            assert!(output.contains(expected), "{output}");
+        }
+
+        fs::remove_dir_all(place.path().join("kept")).unwrap();
+        let calls_before = server.requests().len();
+        let repeated = submit("--wait --name again");
+        assert!(
+            repeated.contains("also reads") && repeated.contains("has spent nothing"),
+            "{repeated}"
+        );
+        assert_eq!(server.requests().len(), calls_before);
+    }
+
+    #[test]
+    fn first_sentence_names_the_retried_model() {
+        let (place, server) = prepared(4);
+        let method = "def solve(problem): return problem.ask('Please', role='coder')";
+        fs::write(place.path().join("mine.py"), method).unwrap();
+
+        let flags = "--method mine.py:solve --model-for coder=cheap --price m=3,15 --price cheap=1,1";
+        let output = printed(
+            &place,
+            &format!("run {FLAGS} {flags} --base-url {}", server.url()),
+        );
+        assert!(
+            output.contains("is better than retrying the model m at the same cost."),
+            "{output}"
+        );
+        assert!(printed(&place, "compare --table baseline_outputs").contains("Only the model m was retried"));
+    }
 }

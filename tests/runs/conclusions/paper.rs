@@ -18,80 +18,6 @@ fn output_of(place: &TestDir, words: &str) -> ProcessOutput {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn table_follows_versions_to_their_confirmation() {
-    let (place, server) = prepared(4);
-    run_method(&place, &server, "2");
-    follow_advice(&place, &run_method(&place, &server, "1"));
-
-    let rows = comparisons(&place, "baseline_outputs");
-    let facts = |row: &Value| {
-        json!([
-            row["difference"],
-            row["exploratory"],
-            row["change"]["main_file"],
-            row["change"]["since"]
-        ])
-    };
-    assert_eq!(
-        rows.iter().map(facts).collect::<Value>(),
-        json!([
-            [100.0, true, null, null],
-            [100.0, true, true, rows[0]["run"]],
-            [100.0, false, false, rows[1]["run"]]
-        ])
-    );
-
-    let [first, second, confirmed] = [0, 1, 2].map(|index| rows[index]["run"].as_str().unwrap());
-    let label = format!("--label {confirmed}==A&B_<i>");
-    for (format, expected) in [
-        ("text", "=A&B_<i>  "),
-        ("md", r"| =A\&B\_\<i\> | fresh samples | 10 | 100.0 |"),
-        (
-            "latex",
-            r"\textless{}i\textgreater{}}{fresh samples} & 10 & 100.0 &",
-        ),
-        ("csv", ",'=A&B_<i>,fresh samples,"),
-    ] {
-        let table = printed(
-            &place,
-            &format!("compare --table baseline_outputs --format {format} {label}"),
-        );
-        assert!(table.contains(expected), "{table}");
-    }
-    assert_eq!(
-        output_of(&place, "compare --table baseline_outputs --label nothing=A").code,
-        Some(2)
-    );
-
-    // Both runs are the first version of their experiments.
-    let command = format!(
-        "compare {} {first} {confirmed} --figure f.svg",
-        run_dir(&place, "_direct_")
-    );
-    for (command, legend) in [
-        (format!("{command} {label}"), "=A&amp;B_&lt;i&gt;"),
-        // As in a table of these runs, no version lacks its number.
-        (command.replace(first, second), "solve (1)"),
-        (command, "solve (2)"),
-    ] {
-        printed(&place, &command);
-        let figure = fs::read_to_string(place.path().join("f.svg")).unwrap();
-        assert!(
-            figure.contains(legend) && !figure.contains("baseline_outputs"),
-            "{figure}"
-        );
-    }
-
-    let page = viewed(&place, &["/scores?lang=en".to_owned()]).remove(0);
-    assert!(
-        page.contains("<h2>All comparisons") && page.contains("solve (2), run=2 is better"),
-        "{page}"
-    );
-    assert_eq!(page.matches("better, exploratory").count(), 2, "{page}");
-}
-
-#[test]
 fn saved_figures_need_no_baseline_and_are_never_stale() {
     let (place, server) = prepared(4);
     let command = format!(
@@ -129,7 +55,6 @@ fn saved_figures_need_no_baseline_and_are_never_stale() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn table_names_crashes_and_different_prices() {
     let (place, server) = prepared(4);
     let method = "def solve(problem):\n assert 'Task 0' in problem.statement\n return problem.ask('Please')";
@@ -156,25 +81,6 @@ fn table_names_crashes_and_different_prices() {
 }
 
 #[test]
-fn partly_priced_method_has_no_bill() {
-    let (place, server) = prepared(4);
-    let method = "def solve(problem): return problem.ask('Plan', role='analyst') and problem.ask('Please')";
-    fs::write(place.path().join("mine.py"), method).unwrap();
-
-    let flags = "--method mine.py:solve --limit 2 --model-for analyst=other --price m=1,1";
-    let command = format!("run {FLAGS} {flags} --base-url {}", server.url());
-    let first = output_of(&place, &command).stderr;
-    assert!(first.contains("some of them without a price"), "{first}");
-
-    let second = printed(&place, &format!("{command} --price other=1,1"));
-    assert!(
-        second.contains("billed at an unknown amount for the method"),
-        "{second}"
-    );
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn reproduce_repeats_the_run_and_its_comparison() {
     let (place, server) = prepared(4);
     let tests = |input, output| json!([{"input": input, "output": output, "testtype": "stdin"}]).to_string();
@@ -222,4 +128,100 @@ fn reproduce_repeats_the_run_and_its_comparison() {
         "{}",
         repeated.stderr
     );
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn table_follows_versions_to_their_confirmation() {
+        let (place, server) = prepared(4);
+        run_method(&place, &server, "2");
+        follow_advice(&place, &run_method(&place, &server, "1"));
+
+        let rows = comparisons(&place, "baseline_outputs");
+        let facts = |row: &Value| {
+            json!([
+                row["difference"],
+                row["exploratory"],
+                row["change"]["main_file"],
+                row["change"]["since"]
+            ])
+        };
+        assert_eq!(
+            rows.iter().map(facts).collect::<Value>(),
+            json!([
+                [100.0, true, null, null],
+                [100.0, true, true, rows[0]["run"]],
+                [100.0, false, false, rows[1]["run"]]
+            ])
+        );
+
+        let [first, second, confirmed] = [0, 1, 2].map(|index| rows[index]["run"].as_str().unwrap());
+        let label = format!("--label {confirmed}==A&B_<i>");
+        for (format, expected) in [
+            ("text", "=A&B_<i>  "),
+            ("md", r"| =A\&B\_\<i\> | fresh samples | 10 | 100.0 |"),
+            (
+                "latex",
+                r"\textless{}i\textgreater{}}{fresh samples} & 10 & 100.0 &",
+            ),
+            ("csv", ",'=A&B_<i>,fresh samples,"),
+        ] {
+            let table = printed(
+                &place,
+                &format!("compare --table baseline_outputs --format {format} {label}"),
+            );
+            assert!(table.contains(expected), "{table}");
+        }
+        assert_eq!(
+            output_of(&place, "compare --table baseline_outputs --label nothing=A").code,
+            Some(2)
+        );
+
+        // Both runs are the first version of their experiments.
+        let command = format!(
+            "compare {} {first} {confirmed} --figure f.svg",
+            run_dir(&place, "_direct_")
+        );
+        for (command, legend) in [
+            (format!("{command} {label}"), "=A&amp;B_&lt;i&gt;"),
+            // As in a table of these runs, no version lacks its number.
+            (command.replace(first, second), "solve (1)"),
+            (command, "solve (2)"),
+        ] {
+            printed(&place, &command);
+            let figure = fs::read_to_string(place.path().join("f.svg")).unwrap();
+            assert!(
+                figure.contains(legend) && !figure.contains("baseline_outputs"),
+                "{figure}"
+            );
+        }
+
+        let page = viewed(&place, &["/scores?lang=en".to_owned()]).remove(0);
+        assert!(
+            page.contains("<h2>All comparisons") && page.contains("solve (2), run=2 is better"),
+            "{page}"
+        );
+        assert_eq!(page.matches("better, exploratory").count(), 2, "{page}");
+    }
+
+    #[test]
+    fn partly_priced_method_has_no_bill() {
+        let (place, server) = prepared(4);
+        let method =
+            "def solve(problem): return problem.ask('Plan', role='analyst') and problem.ask('Please')";
+        fs::write(place.path().join("mine.py"), method).unwrap();
+
+        let flags = "--method mine.py:solve --limit 2 --model-for analyst=other --price m=1,1";
+        let command = format!("run {FLAGS} {flags} --base-url {}", server.url());
+        let first = output_of(&place, &command).stderr;
+        assert!(first.contains("some of them without a price"), "{first}");
+
+        let second = printed(&place, &format!("{command} --price other=1,1"));
+        assert!(
+            second.contains("billed at an unknown amount for the method"),
+            "{second}"
+        );
+    }
 }

@@ -138,35 +138,6 @@ fn example_of_usage_is_not_given_to_a_driver() {
 }
 
 #[test]
-fn syntax_error_in_included_python_is_not_blamed_on_the_answer() {
-    let python_2 = "--- c/p/include/python3/lib/number.py = print 1";
-    let place = with_files(TestDir::new(), &[PLAIN, PYTHON_DRIVER, python_2]);
-    write_samples(&place, &[("p", PYTHON_ANSWER)]);
-
-    let cause = "the package's own code does not compile: src/lib/number.py: SyntaxError";
-    ran(&place, EVALUATE, 3, &[cause]);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn pypy_tells_a_broken_driver_from_a_broken_answer() {
-    let Some(place) = languages::place() else { return };
-    if !host::has_program(Need::COMPILERS, "pypy3") {
-        return;
-    }
-    let place = with_files(place, &[PLAIN, PYTHON_DRIVER]);
-    write_samples(&place, &[("p", PYTHON_ANSWER), ("p", "def solve(:")]);
-    let evaluate = format!("{EVALUATE} --language pypy3");
-
-    ran(&place, &evaluate, 0, &[]);
-    assert_eq!(first_verdicts(&place), ["AC", "CE"]);
-
-    let python_2 = "--- c/p/include/python3/main.py\nfrom twice import solve\nprint solve()";
-    write_files(place.path(), python_2);
-    ran(&place, &evaluate, 3, &["the package's own code does not compile"]);
-}
-
-#[test]
 fn tests_of_a_method_get_the_included_code() {
     let method = format!(
         "--- mine.py
@@ -188,7 +159,6 @@ def solve(problem):
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn included_cpp_is_compiled_apart_from_the_answer() {
     let Some(place) = languages::place() else { return };
     let place = with_files(place, &[PLAIN, CPP_DRIVER]);
@@ -201,42 +171,6 @@ fn included_cpp_is_compiled_apart_from_the_answer() {
 
     write_files(place.path(), "--- c/p/include/cpp/broken.cpp = #error broken");
     ran(&place, &evaluate, 3, &["the package's own code does not compile"]);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn other_languages_get_their_included_code() {
-    let Some(place) = languages::place() else { return };
-    if !["go", "javac", "rustc"]
-        .iter()
-        .all(|name| host::has_program(Need::COMPILERS, name))
-    {
-        return;
-    }
-
-    let place = with_files(place, &[PLAIN, OTHER_DRIVERS]);
-    ran(
-        &place,
-        "dataset verify c",
-        0,
-        &["4 of 4 submissions as labelled", "leaving out 1 submission"],
-    );
-
-    // Each answer lacks the function, so the compiler reports an error in the driver.
-    for (language, driver, answer) in [
-        ("go", "main.go", "package main"),
-        ("java", "grader.java", "public class Twice {}"),
-        ("rust", "main.rs", "pub fn other() {}"),
-    ] {
-        write_samples(&place, &[("p", answer)]);
-        let evaluate = format!("{EVALUATE} --language {language}");
-        ran(&place, &evaluate, 0, &["(0/1)"]);
-
-        let driver = place.path().join("c/p/include").join(language).join(driver);
-        let text = std::fs::read_to_string(&driver).unwrap();
-        std::fs::write(driver, text + "}").unwrap();
-        ran(&place, &evaluate, 3, &["the package's own code does not compile"]);
-    }
 }
 
 #[test]
@@ -270,7 +204,6 @@ fn excluded_language_is_refused_before_any_call() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn grader_turns_scores_into_points() {
     let place = with_files(TestDir::new(), &[GRADED, GRADER]);
     let answers = [
@@ -291,7 +224,6 @@ fn grader_turns_scores_into_points() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn broken_grader_is_no_verdict() {
     for (grader, cause) in [
         ("print('JE 0')", "grader printed \"JE 0\""),
@@ -339,4 +271,71 @@ fn fleet_runs_included_code_and_graders() {
         .collect();
     let ran = fleet.client(&submit);
     assert!(ran.stdout.contains("Points: 50.00%"), "{ran:?}");
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn syntax_error_in_included_python_is_not_blamed_on_the_answer() {
+        let python_2 = "--- c/p/include/python3/lib/number.py = print 1";
+        let place = with_files(TestDir::new(), &[PLAIN, PYTHON_DRIVER, python_2]);
+        write_samples(&place, &[("p", PYTHON_ANSWER)]);
+
+        let cause = "the package's own code does not compile: src/lib/number.py: SyntaxError";
+        ran(&place, EVALUATE, 3, &[cause]);
+    }
+
+    #[test]
+    fn pypy_tells_a_broken_driver_from_a_broken_answer() {
+        let Some(place) = languages::place() else { return };
+        if !host::has_program(Need::COMPILERS, "pypy3") {
+            return;
+        }
+        let place = with_files(place, &[PLAIN, PYTHON_DRIVER]);
+        write_samples(&place, &[("p", PYTHON_ANSWER), ("p", "def solve(:")]);
+        let evaluate = format!("{EVALUATE} --language pypy3");
+
+        ran(&place, &evaluate, 0, &[]);
+        assert_eq!(first_verdicts(&place), ["AC", "CE"]);
+
+        let python_2 = "--- c/p/include/python3/main.py\nfrom twice import solve\nprint solve()";
+        write_files(place.path(), python_2);
+        ran(&place, &evaluate, 3, &["the package's own code does not compile"]);
+    }
+
+    #[test]
+    fn other_languages_get_their_included_code() {
+        let Some(place) = languages::place() else { return };
+        if !["go", "javac", "rustc"]
+            .iter()
+            .all(|name| host::has_program(Need::COMPILERS, name))
+        {
+            return;
+        }
+
+        let place = with_files(place, &[PLAIN, OTHER_DRIVERS]);
+        ran(
+            &place,
+            "dataset verify c",
+            0,
+            &["4 of 4 submissions as labelled", "leaving out 1 submission"],
+        );
+
+        // Each answer lacks the function, so the compiler reports an error in the driver.
+        for (language, driver, answer) in [
+            ("go", "main.go", "package main"),
+            ("java", "grader.java", "public class Twice {}"),
+            ("rust", "main.rs", "pub fn other() {}"),
+        ] {
+            write_samples(&place, &[("p", answer)]);
+            let evaluate = format!("{EVALUATE} --language {language}");
+            ran(&place, &evaluate, 0, &["(0/1)"]);
+
+            let driver = place.path().join("c/p/include").join(language).join(driver);
+            let text = std::fs::read_to_string(&driver).unwrap();
+            std::fs::write(driver, text + "}").unwrap();
+            ran(&place, &evaluate, 3, &["the package's own code does not compile"]);
+        }
+    }
 }

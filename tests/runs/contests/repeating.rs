@@ -61,7 +61,6 @@ impl Experiment {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn hidden_test_and_derived_limit_repeat_no_call() {
     let experiment = Experiment::new();
     let flags = "--method self-repair";
@@ -126,49 +125,52 @@ fn external_method_is_not_told_a_derived_limit() {
     assert_eq!(experiment.prompts(), ["sum of two within None"]);
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn experiment_of_an_older_release_keeps_its_answers() {
-    let experiment = Experiment::new();
-    let place = &experiment.place;
-    // This has the finished run of `self-repair` as release 0b6ce2e stored it, and its `time-limits.toml`.
-    let archive = workspace().join("tests/stored/contest-experiment.tar.gz");
-    let unpacked = Command::new("tar")
-        .arg("-xzf")
-        .arg(archive)
-        .current_dir(place.path())
-        .status();
-    assert!(unpacked.unwrap().success());
-    let old_run = entries(&place.path().join("out/paper")).remove(0);
+mod sweeps {
+    use super::*;
 
-    let flags = "--method self-repair";
-    let printed = experiment.repeat("", flags, 0, &["nothing to do", "keeps those of its stored runs"]);
-    assert!(
-        !printed.contains("protocol") && !printed.contains("limits"),
-        "{printed}"
-    );
+    #[test]
+    fn experiment_of_an_older_release_keeps_its_answers() {
+        let experiment = Experiment::new();
+        let place = &experiment.place;
+        // This has the finished run of `self-repair` as release 0b6ce2e stored it, and its `time-limits.toml`.
+        let archive = workspace().join("tests/stored/contest-experiment.tar.gz");
+        let unpacked = Command::new("tar")
+            .arg("-xzf")
+            .arg(archive)
+            .current_dir(place.path())
+            .status();
+        assert!(unpacked.unwrap().success());
+        let old_run = entries(&place.path().join("out/paper")).remove(0);
 
-    experiment.repeat(
-        &format!("{FAILING_TEST}\n{OTHER_LIMIT}"),
-        flags,
-        0,
-        &["Pass@1: 0", "limits changed", "tests changed", "`--new`"],
-    );
-    let printed = ran(
-        place,
-        &format!("evaluate --problems contest --samples out/paper/{old_run}"),
-        0,
-        &[],
-    );
-    assert!(!printed.contains("only the final programs"), "{printed}");
+        let flags = "--method self-repair";
+        let printed = experiment.repeat("", flags, 0, &["nothing to do", "keeps those of its stored runs"]);
+        assert!(
+            !printed.contains("protocol") && !printed.contains("limits"),
+            "{printed}"
+        );
 
-    fs::remove_dir_all(place.path().join("out/paper").join(old_run)).unwrap();
-    experiment.repeat("", flags, 0, &["nothing to do"]);
-    let contest_limit = "--- contest/problems.yaml = [{id: sum, time_limit: 7}]";
-    experiment.repeat(contest_limit, flags, 0, &["limits changed"]);
-    assert_eq!(experiment.prompts().len(), 0);
+        experiment.repeat(
+            &format!("{FAILING_TEST}\n{OTHER_LIMIT}"),
+            flags,
+            0,
+            &["Pass@1: 0", "limits changed", "tests changed", "`--new`"],
+        );
+        let printed = ran(
+            place,
+            &format!("evaluate --problems contest --samples out/paper/{old_run}"),
+            0,
+            &[],
+        );
+        assert!(!printed.contains("only the final programs"), "{printed}");
 
-    experiment.repeat("", &format!("{flags} --new"), 0, &[]);
-    assert!(!experiment.prompts()[0].contains("Time per test"));
-    assert!(experiment.prompts()[0].contains("<problem>\nPrint the sum"));
+        fs::remove_dir_all(place.path().join("out/paper").join(old_run)).unwrap();
+        experiment.repeat("", flags, 0, &["nothing to do"]);
+        let contest_limit = "--- contest/problems.yaml = [{id: sum, time_limit: 7}]";
+        experiment.repeat(contest_limit, flags, 0, &["limits changed"]);
+        assert_eq!(experiment.prompts().len(), 0);
+
+        experiment.repeat("", &format!("{flags} --new"), 0, &[]);
+        assert!(!experiment.prompts()[0].contains("Time per test"));
+        assert!(experiment.prompts()[0].contains("<problem>\nPrint the sum"));
+    }
 }

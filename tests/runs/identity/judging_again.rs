@@ -103,7 +103,6 @@ fn run_directory_supplies_no_checker_or_loopback() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn experiment_takes_flags_before_its_first_verdict() {
     let lab = Lab::new();
     lab.experiment(0, "--generate-only --temperature 0.5");

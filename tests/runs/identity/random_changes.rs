@@ -265,102 +265,104 @@ fn step_count() -> usize {
     sample_or_whole(8, 16)
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn local_experiment_equals_a_fresh_run() {
-    for seed in seeds() {
-        let mut rng = SeededRng::new(seed);
-        let mut setup = Setup::new(seed);
-        let place = TestDir::new();
-        let model = Model::start();
-        let url = model.server.url();
-        let words = [
-            "run",
-            "--trust-config",
-            "--config",
-            "paper.toml",
-            "--workers",
-            "1",
-            "--base-url",
-            &url,
-        ];
+mod sweeps {
+    use super::*;
 
-        for _ in 0..step_count() {
-            setup.change(&mut rng);
-            println!("seed {seed}: {setup:?}");
-            setup.write_to(&place);
-            model.load(setup.weights);
+    #[test]
+    fn local_experiment_equals_a_fresh_run() {
+        for seed in seeds() {
+            let mut rng = SeededRng::new(seed);
+            let mut setup = Setup::new(seed);
+            let place = TestDir::new();
+            let model = Model::start();
+            let url = model.server.url();
+            let words = [
+                "run",
+                "--trust-config",
+                "--config",
+                "paper.toml",
+                "--workers",
+                "1",
+                "--base-url",
+                &url,
+            ];
 
-            if rng.one_in(3) {
-                let mut command = place.command(&coordinator());
-                command.args(words).stdout(Stdio::null()).stderr(Stdio::null());
-                if let Some(child) = model.interrupt(&mut rng, || command.spawn().unwrap()) {
-                    println!("killed");
-                    kill_with_workers(child);
+            for _ in 0..step_count() {
+                setup.change(&mut rng);
+                println!("seed {seed}: {setup:?}");
+                setup.write_to(&place);
+                model.load(setup.weights);
+
+                if rng.one_in(3) {
+                    let mut command = place.command(&coordinator());
+                    command.args(words).stdout(Stdio::null()).stderr(Stdio::null());
+                    if let Some(child) = model.interrupt(&mut rng, || command.spawn().unwrap()) {
+                        println!("killed");
+                        kill_with_workers(child);
+                    }
+                    model.release();
+                    continue;
                 }
-                model.release();
-                continue;
+
+                let first_call = model.paid_count();
+                let ran = place.coordinator(&words);
+                assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+
+                let results = results_in(&json(&place.path().join("baseline_results.json")));
+                assert_eq!(results, setup.fresh_results(), "{}", ran.stderr);
+                model.check_bill(first_call, &results);
             }
-
-            let first_call = model.paid_count();
-            let ran = place.coordinator(&words);
-            assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-
-            let results = results_in(&json(&place.path().join("baseline_results.json")));
-            assert_eq!(results, setup.fresh_results(), "{}", ran.stderr);
-            model.check_bill(first_call, &results);
         }
     }
-}
 
-#[test]
-#[ignore = "slow tier"]
-fn submitted_experiment_equals_a_fresh_run() {
-    for seed in seeds() {
-        let mut rng = SeededRng::new(seed);
-        let mut setup = Setup::new(seed);
-        let mut fleet = Fleet::start();
-        let model = Model::start();
-        let endpoint = format!("lab={}", model.server.url());
-        let mut flags = vec!["--role", "gen,eval", "--slots", "1", "--endpoint", &endpoint];
-        if setup.write_method(&fleet.place) == METHOD {
-            flags.extend(["--method", METHOD]);
-        }
-        let worker = fleet.join(&flags, &[]);
-        let words = ["submit", "--trust-config", "--config", "paper.toml", "--wait"];
-
-        for _ in 0..step_count() {
-            let weights = setup.weights;
-            setup.change(&mut rng);
-            println!("seed {seed}: {setup:?}");
-            setup.write_to(&fleet.place);
-            model.load(setup.weights);
-            if setup.weights != weights {
-                // A worker remembers the server's list for a moment.
-                fleet.kill_worker(worker);
-                fleet.restart_worker(worker);
+    #[test]
+    fn submitted_experiment_equals_a_fresh_run() {
+        for seed in seeds() {
+            let mut rng = SeededRng::new(seed);
+            let mut setup = Setup::new(seed);
+            let mut fleet = Fleet::start();
+            let model = Model::start();
+            let endpoint = format!("lab={}", model.server.url());
+            let mut flags = vec!["--role", "gen,eval", "--slots", "1", "--endpoint", &endpoint];
+            if setup.write_method(&fleet.place) == METHOD {
+                flags.extend(["--method", METHOD]);
             }
-            wait_until("the worker has joined", || {
-                fleet.worker_output(worker).contains("joined")
-            });
+            let worker = fleet.join(&flags, &[]);
+            let words = ["submit", "--trust-config", "--config", "paper.toml", "--wait"];
 
-            let first_call = model.paid_count();
-            if rng.one_in(3) {
-                if let Some(client) = model.interrupt(&mut rng, || fleet.spawn_client("submit", &words)) {
-                    kill_with_workers(client);
+            for _ in 0..step_count() {
+                let weights = setup.weights;
+                setup.change(&mut rng);
+                println!("seed {seed}: {setup:?}");
+                setup.write_to(&fleet.place);
+                model.load(setup.weights);
+                if setup.weights != weights {
+                    // A worker remembers the server's list for a moment.
+                    fleet.kill_worker(worker);
+                    fleet.restart_worker(worker);
                 }
-                println!("killed");
-                fleet.kill_coordinator();
-                fleet.restart_coordinator();
-                model.release();
+                wait_until("the worker has joined", || {
+                    fleet.worker_output(worker).contains("joined")
+                });
+
+                let first_call = model.paid_count();
+                if rng.one_in(3) {
+                    if let Some(client) = model.interrupt(&mut rng, || fleet.spawn_client("submit", &words)) {
+                        kill_with_workers(client);
+                    }
+                    println!("killed");
+                    fleet.kill_coordinator();
+                    fleet.restart_coordinator();
+                    model.release();
+                }
+
+                let ran = fleet.client(&words);
+                assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+
+                let results = results_in(&json(&fleet.place.path().join("baseline_results.json")));
+                assert_eq!(results, setup.fresh_results(), "{}", ran.stderr);
+                model.check_bill(first_call, &results);
             }
-
-            let ran = fleet.client(&words);
-            assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-
-            let results = results_in(&json(&fleet.place.path().join("baseline_results.json")));
-            assert_eq!(results, setup.fresh_results(), "{}", ran.stderr);
-            model.check_bill(first_call, &results);
         }
     }
 }

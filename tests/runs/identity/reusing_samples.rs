@@ -92,19 +92,6 @@ fn run_of_two_servers_is_combined_with_neither() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn new_keeps_the_baseline_of_a_method_that_only_samples() {
-    let lab = Lab::new();
-    lab.add_tests();
-    let flags = "--temperature 0.8 --against-sampling --baseline-samples 3";
-    lab.experiment(0, flags);
-    let calls = paid(&lab.server);
-
-    lab.experiment(0, &format!("{flags} --new"));
-    assert_eq!(paid(&lab.server), calls + 2);
-}
-
-#[test]
 fn lasting_error_holds_up_no_other_sample() {
     let mut lab = Lab::new();
     lab.server = ModelServer::start(|request| {
@@ -125,7 +112,6 @@ fn lasting_error_holds_up_no_other_sample() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn another_python_or_a_missing_library_judges_again() {
     let mut lab = Lab::new();
     lab.server = answering("import doubling\nprint(2)");
@@ -168,4 +154,20 @@ fn another_python_or_a_missing_library_judges_again() {
     install("bare", "doubling.py");
     assert_has(&run("bare").stdout, "(2/2)");
     assert_eq!(paid(&lab.server), calls);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn new_keeps_the_baseline_of_a_method_that_only_samples() {
+        let lab = Lab::new();
+        lab.add_tests();
+        let flags = "--temperature 0.8 --against-sampling --baseline-samples 3";
+        lab.experiment(0, flags);
+        let calls = paid(&lab.server);
+
+        lab.experiment(0, &format!("{flags} --new"));
+        assert_eq!(paid(&lab.server), calls + 2);
+    }
 }

@@ -167,33 +167,6 @@ fn self_repair_as_a_function_agrees_with_the_built_in_one() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn fleet_has_the_rounds_and_beliefs_of_one_machine() {
-    let expected = course_of(&run_sessions(BUILT_IN).run_dir());
-
-    let mut fleet = Fleet::start();
-    write_sessions(&fleet.place);
-    let server = ModelServer::start(next_program);
-    let method = fleet.place.path().join("mine.py");
-    let worker = format!(
-        "--role gen,eval --slots 2 --endpoint lab={} --method mine={}:solve --allow-method-args",
-        server.url(),
-        method.display()
-    );
-    let worker = fleet.join(&worker.split(' ').collect::<Vec<_>>(), &[]);
-    wait_until("the worker has joined", || {
-        fleet.worker_output(worker).contains("joined")
-    });
-
-    let submit = format!(
-        "submit --problems problems.jsonl --model m --method mine --method-arg is_killed=true --wait {FLAGS}"
-    );
-    let ran = fleet.client(&submit.split(' ').collect::<Vec<_>>());
-    assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-    assert_eq!(course_of(&fleet.place.run_dir()), expected);
-}
-
-#[test]
 fn belief_follows_the_text_of_the_final_program() {
     let cases = [
         ("run_tests(RIGHT)", "accepted"),
@@ -282,45 +255,76 @@ fn rejection_counts_although_the_program_is_accepted_later() {
     assert_eq!(summary(&place)["summary"]["repairs"], expected);
 }
 
-#[test]
-fn one_hint_names_rounds_that_were_not_reported() {
-    let hints = |steps: &str, flags: &str| {
-        let source =
-            format!("def solve(problem):\n    answer = problem.ask('a')\n    {steps}\n    return answer\n");
-        let place = place_with_function(2, &source);
-        let ran = run_function(&place, &answering(DOUBLES), flags, 0);
+mod sweeps {
+    use super::*;
 
-        assert!(!ran.stdout.contains("report_round"), "{}", ran.stdout);
-        let report = fs::read_to_string(place.run_dir().join("REPORT.txt")).unwrap();
-        assert_eq!(
-            report.contains("has only one round"),
-            ran.stderr.contains("report_round")
+    #[test]
+    fn fleet_has_the_rounds_and_beliefs_of_one_machine() {
+        let expected = course_of(&run_sessions(BUILT_IN).run_dir());
+
+        let mut fleet = Fleet::start();
+        write_sessions(&fleet.place);
+        let server = ModelServer::start(next_program);
+        let method = fleet.place.path().join("mine.py");
+        let worker = format!(
+            "--role gen,eval --slots 2 --endpoint lab={} --method mine={}:solve --allow-method-args",
+            server.url(),
+            method.display()
         );
-        assert!(
-            !(report.contains("has only one round") && report.contains("Repairs")),
-            "{report}"
+        let worker = fleet.join(&worker.split(' ').collect::<Vec<_>>(), &[]);
+        wait_until("the worker has joined", || {
+            fleet.worker_output(worker).contains("joined")
+        });
+
+        let submit = format!(
+            "submit --problems problems.jsonl --model m --method mine --method-arg is_killed=true --wait {FLAGS}"
         );
-
-        let hints = ran.stderr.lines().filter(|line| line.contains("report_round"));
-        (hints.count(), report.contains("never revised a program"))
-    };
-
-    for (steps, expected) in [
-        ("problem.ask('b')", (1, false)),
-        ("problem.ask('b'); problem.report_round(answer, True)", (0, true)),
-        (
-            "problem.ask('b'); problem.report_round(answer, False); return None",
-            (0, true),
-        ),
-        (
-            "problem.ask('b'); problem.report_round(answer + ' # tidied', True)",
-            (0, true),
-        ),
-        ("problem.report_round(answer); problem.ask('b')", (0, false)),
-        ("problem.ask('b'); problem.report_round('print(0)')", (0, false)),
-        ("pass", (0, false)),
-    ] {
-        assert_eq!(hints(steps, "--evaluate-rounds"), expected, "{steps}");
+        let ran = fleet.client(&submit.split(' ').collect::<Vec<_>>());
+        assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+        assert_eq!(course_of(&fleet.place.run_dir()), expected);
     }
-    assert_eq!(hints("problem.ask('b')", ""), (0, false));
+
+    #[test]
+    fn one_hint_names_rounds_that_were_not_reported() {
+        let hints = |steps: &str, flags: &str| {
+            let source = format!(
+                "def solve(problem):\n    answer = problem.ask('a')\n    {steps}\n    return answer\n"
+            );
+            let place = place_with_function(2, &source);
+            let ran = run_function(&place, &answering(DOUBLES), flags, 0);
+
+            assert!(!ran.stdout.contains("report_round"), "{}", ran.stdout);
+            let report = fs::read_to_string(place.run_dir().join("REPORT.txt")).unwrap();
+            assert_eq!(
+                report.contains("has only one round"),
+                ran.stderr.contains("report_round")
+            );
+            assert!(
+                !(report.contains("has only one round") && report.contains("Repairs")),
+                "{report}"
+            );
+
+            let hints = ran.stderr.lines().filter(|line| line.contains("report_round"));
+            (hints.count(), report.contains("never revised a program"))
+        };
+
+        for (steps, expected) in [
+            ("problem.ask('b')", (1, false)),
+            ("problem.ask('b'); problem.report_round(answer, True)", (0, true)),
+            (
+                "problem.ask('b'); problem.report_round(answer, False); return None",
+                (0, true),
+            ),
+            (
+                "problem.ask('b'); problem.report_round(answer + ' # tidied', True)",
+                (0, true),
+            ),
+            ("problem.report_round(answer); problem.ask('b')", (0, false)),
+            ("problem.ask('b'); problem.report_round('print(0)')", (0, false)),
+            ("pass", (0, false)),
+        ] {
+            assert_eq!(hints(steps, "--evaluate-rounds"), expected, "{steps}");
+        }
+        assert_eq!(hints("problem.ask('b')", ""), (0, false));
+    }
 }

@@ -65,7 +65,6 @@ fn undisturbed() -> (Value, BTreeMap<String, usize>) {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn kill_at_every_step_changes_nothing() {
     let expected = undisturbed();
     for victim in ["os.getpid()", "os.getppid()"] {
@@ -86,7 +85,6 @@ fn kill_at_every_step_changes_nothing() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn killed_run_repeats_only_unanswered_calls() {
     let (expected, mut expected_prompts) = undisturbed();
     // The thread of the second draft reports when that answer has been delivered, and therefore stored.

@@ -88,36 +88,6 @@ fn each_crash_names_its_exception_and_line() {
 }
 
 #[test]
-fn hints_after_a_crash_lead_to_the_mended_run() {
-    let source = "def solve(problem):\n    answer = problem.ask(problem.statement)\n    return [answer][1]";
-    let place = place_with_function(2, source);
-    let server = answering(RIGHT);
-    let solving_calls = || {
-        server
-            .requests()
-            .iter()
-            .filter(|request| !request.is_check())
-            .count()
-    };
-
-    let plain = run_function(&place, &server, "", 3);
-    assert_has(
-        &plain.stderr,
-        "hint: mend the method and repeat your command; add `--name NAME`",
-    );
-    let shown = place.shell(hinted(&plain.stderr, "the log of the first crash"));
-    assert_has(&shown.stdout, "return [answer][1]");
-
-    let named = run_function(&place, &server, "--name mine", 3);
-    assert_has(&named.stderr, "the replies that you have paid for are reused");
-    assert_eq!(solving_calls(), 4);
-
-    fs::write(place.path().join("mine.py"), source.replace("[1]", "[0]")).unwrap();
-    run_function(&place, &server, "--name mine", 0);
-    assert_eq!(solving_calls(), 4);
-}
-
-#[test]
 fn crashed_comparison_ends_with_its_exception() {
     let source = "def solve(problem):\n    \
                       answer = problem.ask(problem.statement)\n    \
@@ -168,16 +138,6 @@ fn forgotten_return_is_not_blamed_on_the_model() {
 }
 
 #[test]
-fn killed_method_is_told_about_memory() {
-    let place = place_with_function(1, "import os\ndef solve(problem): os.kill(os.getpid(), 9)");
-
-    run_function(&place, &answering(""), "", 3);
-
-    assert_has(&errors(&place)[0], "memory; with a lower `--workers`");
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn timeout_says_where_the_method_was() {
     let source = "\
 import asyncio, signal, threading, time
@@ -233,7 +193,6 @@ fn interrupted_method_keeps_its_log() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn stopped_worker_keeps_its_methods_log() {
     let place = place_with_function(1, &HANGING.replace("problem.ask('my prompt')", "pass"));
     let mut fleet = Fleet::start_in(place, &[], &[]);
@@ -327,7 +286,6 @@ fn quitting_the_debugger_prints_few_messages() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn resumed_run_copies_the_source_that_has_its_score() {
     let source = "import steps\ndef solve(problem): return steps.solve(problem)";
     let place = place_with_function(1, source);
@@ -349,7 +307,6 @@ fn resumed_run_copies_the_source_that_has_its_score() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn clock_runs_outside_the_debugger() {
     let source = "import time\ndef solve(problem):\n    try: input()\n    except EOFError: breakpoint()\n    time.sleep(600)";
     let place = place_with_function(1, source);
@@ -366,7 +323,6 @@ fn clock_runs_outside_the_debugger() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn breakpoint_among_samples_gives_a_command() {
     let place = place_with_function(2, WITH_BREAKPOINT);
     let server = answering(RIGHT);
@@ -383,7 +339,6 @@ fn breakpoint_among_samples_gives_a_command() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn debugger_gets_the_replies_of_a_comparison() {
     let place = place_with_function(0, WITH_BREAKPOINT);
     write_livecodebench_problem(&place, "problems.jsonl");
@@ -408,4 +363,48 @@ fn debugger_gets_the_replies_of_a_comparison() {
     let command = hint.replacen("coordinator", coordinator().to_str().unwrap(), 1);
     let alone = at_terminal(&place, &command, &[["(Pdb) ", "c\n"]]);
     assert_eq!((alone.code, solving_calls()), (Some(0), 1), "{alone:#?}");
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn hints_after_a_crash_lead_to_the_mended_run() {
+        let source =
+            "def solve(problem):\n    answer = problem.ask(problem.statement)\n    return [answer][1]";
+        let place = place_with_function(2, source);
+        let server = answering(RIGHT);
+        let solving_calls = || {
+            server
+                .requests()
+                .iter()
+                .filter(|request| !request.is_check())
+                .count()
+        };
+
+        let plain = run_function(&place, &server, "", 3);
+        assert_has(
+            &plain.stderr,
+            "hint: mend the method and repeat your command; add `--name NAME`",
+        );
+        let shown = place.shell(hinted(&plain.stderr, "the log of the first crash"));
+        assert_has(&shown.stdout, "return [answer][1]");
+
+        let named = run_function(&place, &server, "--name mine", 3);
+        assert_has(&named.stderr, "the replies that you have paid for are reused");
+        assert_eq!(solving_calls(), 4);
+
+        fs::write(place.path().join("mine.py"), source.replace("[1]", "[0]")).unwrap();
+        run_function(&place, &server, "--name mine", 0);
+        assert_eq!(solving_calls(), 4);
+    }
+
+    #[test]
+    fn killed_method_is_told_about_memory() {
+        let place = place_with_function(1, "import os\ndef solve(problem): os.kill(os.getpid(), 9)");
+
+        run_function(&place, &answering(""), "", 3);
+
+        assert_has(&errors(&place)[0], "memory; with a lower `--workers`");
+    }
 }

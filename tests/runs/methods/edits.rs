@@ -168,31 +168,6 @@ fn edited_prompt_is_measured() {
 }
 
 #[test]
-fn versions_say_that_they_share_replies() {
-    let project = Project::new(TWO_STEPS);
-    project.repeat("");
-    project.write("wording.py", "HINT = 'my hurried' # The same.");
-    project.repeat("").pays(&[]);
-
-    let runs = project.runs_of("mine");
-    let report = fs::read_to_string(runs[1].join("REPORT.txt")).unwrap();
-    assert!(
-        report.contains("come from earlier runs of the method"),
-        "{report}"
-    );
-
-    for (words, expected) in [
-        ("compare --lang en", "share answers in 1 sample"),
-        ("compare --lang en --table", "shares samples with another run"),
-    ] {
-        let mut command = project.place.command(&coordinator());
-        command.args(words.split(' ')).args(&runs);
-        let ran = ProcessOutput::of(command.output().unwrap());
-        assert!(ran.stdout.contains(expected), "{}{}", ran.stdout, ran.stderr);
-    }
-}
-
-#[test]
 fn only_inputs_are_recorded() {
     let project = Project::new(
         "import builtins, glob, sqlite3, subprocess, tempfile\n\
@@ -245,38 +220,6 @@ fn only_inputs_are_recorded() {
 }
 
 #[test]
-fn new_file_counts_where_the_method_chooses_from_a_listing() {
-    let project = Project::new(
-        "import glob\n\
-         os.listdir('.'); open('style.md').read(); open('settings.json').read()\n\
-         if is_first_time('log'): open('log.md', 'w').close()\n\
-         print(ask(open(sorted(glob.glob('shots/*.txt'))[-1]).read()))",
-    );
-    for name in ["style.md", "settings.json", "shots/1.txt", "shots/2.txt"] {
-        project.write(name, "my hurried");
-    }
-    project.repeat("--limit 2").pays(&["my hurried"; 2]);
-
-    for name in [
-        "shots/notes.md",
-        "notes.txt",
-        "log-2.md",
-        "plot.py",
-        "baseline_results.json",
-    ] {
-        project.write(name, "");
-    }
-    project.repeat("--limit 2").pays(&[]).says("nothing to do");
-
-    project.write("shots/3.txt", "my careful");
-    project
-        .repeat("--limit 2")
-        .pays(&["my careful"; 2])
-        .says("`shots/*.txt` changed");
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn identical_requests_keep_their_order_through_crashes() {
     let project = Project::new(
         "from wording import HINT\n\
@@ -300,7 +243,6 @@ fn identical_requests_keep_their_order_through_crashes() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn other_requests_and_models_get_no_reply() {
     let project = Project::new("from wording import HINT\nask('my plan', temperature=1)\nprint(ask(HINT))");
     project.repeat("");
@@ -315,49 +257,6 @@ fn other_requests_and_models_get_no_reply() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn new_keeps_only_a_baseline_of_the_same_model() {
-    let project = Project::new(TWO_STEPS);
-    let flags = "--against-sampling --baseline-samples 2 --new";
-    project.repeat(flags);
-
-    project.write("wording.py", "HINT = 'my careful'");
-    project.repeat(flags).pays(&["my plan", "my careful"]);
-    assert_eq!(project.runs_of("direct").len(), 1);
-
-    project.serve("step-2");
-    project.repeat(flags).says("`--new` also replaces the baseline");
-    assert_eq!(project.runs_of("direct").len(), 2);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn function_keeps_its_samples_in_a_copied_project() {
-    let project = Project::new("");
-    let function = "import os, pathlib\n\
-                    HINT = (pathlib.Path(__file__).parent / '../hint.txt').read_text()\n\
-                    def solve(problem, rounds): return problem.ask(HINT + os.urandom(8).hex())";
-    for dir in ["old", "copy"] {
-        project.write(&format!("{dir}/src/mine.py"), function);
-        project.write(&format!("{dir}/hint.txt"), "my hurried");
-    }
-    project.repeat("--method old/src/mine.py:solve --method-arg rounds=3");
-
-    let flags = "--method copy/src/mine.py:solve --method-arg rounds=3 --limit 2";
-    assert_eq!(project.repeat(flags).says("reuses 1 of 2 samples").paid.len(), 1);
-
-    fs::remove_dir_all(project.place.path().join("old")).unwrap();
-    project.repeat(flags).pays(&[]);
-
-    project.write("copy/hint.txt", "my careful");
-    project
-        .repeat(flags)
-        .says("`../hint.txt` changed")
-        .says(" (2), rounds=3");
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn edit_during_a_run_stops_it() {
     // The shell stands for the user's editor.
     let project = Project::new(&format!("{TWO_STEPS}\nos.system('cp next.py wording.py')"));
@@ -371,26 +270,6 @@ fn edit_during_a_run_stops_it() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn edit_of_a_file_without_a_hash_is_reported() {
-    let project = Project::new(&format!("{TWO_STEPS}\nos.system('cp next.py wording.py')"));
-    project.write(
-        "wording.py",
-        &format!("HINT = 'my hurried'\n#{}", " ".repeat(1 << 20)),
-    );
-    project.write("next.py", "HINT = 'my careful'");
-    let warning = "changed during the run, so the score may mix several versions: wording.py";
-
-    project.repeat("--limit 2").says(warning);
-    let report = fs::read_to_string(project.runs_of("mine")[0].join("REPORT.txt")).unwrap();
-    assert!(report.contains(warning), "{report}");
-
-    let again = project.repeat("--limit 2");
-    assert!(!again.pays(&["my careful"]).output.contains(warning));
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn resume_refuses_to_mix_versions() {
     let crash = "assert 'first' in problem['statement'] or not is_first_time('crash')";
     let project = Project::new(&format!("{TWO_STEPS}\n{crash}"));
@@ -435,94 +314,11 @@ fn assert_edit_is_measured(preparation: &str) {
 }
 
 #[test]
-fn edit_behind_own_link_is_measured() {
-    assert_edit_is_measured(
-        "import tempfile\n\
-         prompts = os.path.abspath('prompts')\n\
-         os.chdir(tempfile.mkdtemp(dir='.'))\n\
-         os.symlink(prompts, 'prompts')",
-    );
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn bytecode_in_the_cache_leads_to_its_source() {
-    let mut project = Project::new(TWO_STEPS);
-    let home = TestDir::new();
-    project.variables = vec![
-        ("HOME", home.path().to_owned()),
-        ("PYTHONPYCACHEPREFIX", home.path().join(".cache/python")),
-    ];
-    project.repeat("--name compiling");
-    project.repeat("");
-
-    project.write("wording.py", "HINT = 'my careful'");
-    project.repeat("").pays(&["my careful"]);
-}
-
-#[test]
 fn edited_default_is_measured() {
     assert_edit_is_measured(
         "try: open('prompts/hint.txt', 'x').write('my default')\n\
          except FileExistsError: pass",
     );
-}
-
-#[test]
-fn edit_is_measured_without_getcwd() {
-    assert_edit_is_measured("os.getcwd = None");
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn script_of_untraced_child_is_recorded() {
-    for start in [
-        "[sys.executable, 'src/main.py'], env={**os.environ, 'PYTHONPATH': 'src'}",
-        "'python3 -X utf8 -uI main.py', shell=True, cwd='src'",
-    ] {
-        let project = Project::new(&format!(
-            "import subprocess\nprint(ask(subprocess.check_output({start}, text=True).strip()))"
-        ));
-        project.write("src/main.py", "print('my hurried')");
-        project.repeat("");
-        project.repeat("").pays(&[]).says("but not other files");
-
-        project.write("src/main.py", "print('my careful')");
-        project.repeat("").pays(&["my careful"]);
-    }
-}
-
-#[test]
-fn untraced_child_after_the_last_call_is_noted() {
-    let project = Project::new("ask('my plan')\nprint(ask('my code'))\nos.system('python3 -S -c pass')");
-    project.repeat("");
-    project.repeat("").says("but not other files");
-}
-
-#[test]
-fn database_in_wal_mode_is_an_input_unless_written() {
-    let project = Project::new(
-        "import sqlite3\n\
-         log, shots = sqlite3.connect('log.db'), sqlite3.connect('shots.db')\n\
-         shots.execute('select * from t')\n\
-         print(ask('my plan'), flush=True)\n\
-         log.executescript('insert into t values (1)')\n\
-         os._exit(0)",
-    );
-    let create = "import sqlite3, sys\n\
-                  database = sqlite3.connect(sys.argv[1])\n\
-                  database.executescript('pragma journal_mode=wal; create table t (a)')\n\
-                  database.close()";
-    for name in ["log.db", "shots.db"] {
-        let path = project.place.path().join(name);
-        assert!(host::succeeds(["python3", "-c", create, path.to_str().unwrap()]));
-    }
-    project.repeat("");
-
-    let summary = project.summary(0);
-    let files = summary["provenance"]["method_files"].as_object().unwrap();
-    let names: Vec<&str> = files.keys().map(String::as_str).collect();
-    assert_eq!(names, ["shots.db"]);
 }
 
 #[test]
@@ -538,4 +334,203 @@ fn reproduce_names_an_edited_file() {
     project.write("wording.py", "HINT = 'my careful'");
     let after = project.place.coordinator(&command).stderr;
     assert!(after.contains("`wording.py` changed"), "{after}");
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn versions_say_that_they_share_replies() {
+        let project = Project::new(TWO_STEPS);
+        project.repeat("");
+        project.write("wording.py", "HINT = 'my hurried' # The same.");
+        project.repeat("").pays(&[]);
+
+        let runs = project.runs_of("mine");
+        let report = fs::read_to_string(runs[1].join("REPORT.txt")).unwrap();
+        assert!(
+            report.contains("come from earlier runs of the method"),
+            "{report}"
+        );
+
+        for (words, expected) in [
+            ("compare --lang en", "share answers in 1 sample"),
+            ("compare --lang en --table", "shares samples with another run"),
+        ] {
+            let mut command = project.place.command(&coordinator());
+            command.args(words.split(' ')).args(&runs);
+            let ran = ProcessOutput::of(command.output().unwrap());
+            assert!(ran.stdout.contains(expected), "{}{}", ran.stdout, ran.stderr);
+        }
+    }
+
+    #[test]
+    fn new_file_counts_where_the_method_chooses_from_a_listing() {
+        let project = Project::new(
+            "import glob\n\
+             os.listdir('.'); open('style.md').read(); open('settings.json').read()\n\
+             if is_first_time('log'): open('log.md', 'w').close()\n\
+             print(ask(open(sorted(glob.glob('shots/*.txt'))[-1]).read()))",
+        );
+        for name in ["style.md", "settings.json", "shots/1.txt", "shots/2.txt"] {
+            project.write(name, "my hurried");
+        }
+        project.repeat("--limit 2").pays(&["my hurried"; 2]);
+
+        for name in [
+            "shots/notes.md",
+            "notes.txt",
+            "log-2.md",
+            "plot.py",
+            "baseline_results.json",
+        ] {
+            project.write(name, "");
+        }
+        project.repeat("--limit 2").pays(&[]).says("nothing to do");
+
+        project.write("shots/3.txt", "my careful");
+        project
+            .repeat("--limit 2")
+            .pays(&["my careful"; 2])
+            .says("`shots/*.txt` changed");
+    }
+
+    #[test]
+    fn new_keeps_only_a_baseline_of_the_same_model() {
+        let project = Project::new(TWO_STEPS);
+        let flags = "--against-sampling --baseline-samples 2 --new";
+        project.repeat(flags);
+
+        project.write("wording.py", "HINT = 'my careful'");
+        project.repeat(flags).pays(&["my plan", "my careful"]);
+        assert_eq!(project.runs_of("direct").len(), 1);
+
+        project.serve("step-2");
+        project.repeat(flags).says("`--new` also replaces the baseline");
+        assert_eq!(project.runs_of("direct").len(), 2);
+    }
+
+    #[test]
+    fn function_keeps_its_samples_in_a_copied_project() {
+        let project = Project::new("");
+        let function = "import os, pathlib\n\
+                        HINT = (pathlib.Path(__file__).parent / '../hint.txt').read_text()\n\
+                        def solve(problem, rounds): return problem.ask(HINT + os.urandom(8).hex())";
+        for dir in ["old", "copy"] {
+            project.write(&format!("{dir}/src/mine.py"), function);
+            project.write(&format!("{dir}/hint.txt"), "my hurried");
+        }
+        project.repeat("--method old/src/mine.py:solve --method-arg rounds=3");
+
+        let flags = "--method copy/src/mine.py:solve --method-arg rounds=3 --limit 2";
+        assert_eq!(project.repeat(flags).says("reuses 1 of 2 samples").paid.len(), 1);
+
+        fs::remove_dir_all(project.place.path().join("old")).unwrap();
+        project.repeat(flags).pays(&[]);
+
+        project.write("copy/hint.txt", "my careful");
+        project
+            .repeat(flags)
+            .says("`../hint.txt` changed")
+            .says(" (2), rounds=3");
+    }
+
+    #[test]
+    fn edit_of_a_file_without_a_hash_is_reported() {
+        let project = Project::new(&format!("{TWO_STEPS}\nos.system('cp next.py wording.py')"));
+        project.write(
+            "wording.py",
+            &format!("HINT = 'my hurried'\n#{}", " ".repeat(1 << 20)),
+        );
+        project.write("next.py", "HINT = 'my careful'");
+        let warning = "changed during the run, so the score may mix several versions: wording.py";
+
+        project.repeat("--limit 2").says(warning);
+        let report = fs::read_to_string(project.runs_of("mine")[0].join("REPORT.txt")).unwrap();
+        assert!(report.contains(warning), "{report}");
+
+        let again = project.repeat("--limit 2");
+        assert!(!again.pays(&["my careful"]).output.contains(warning));
+    }
+
+    #[test]
+    fn edit_behind_own_link_is_measured() {
+        assert_edit_is_measured(
+            "import tempfile\n\
+             prompts = os.path.abspath('prompts')\n\
+             os.chdir(tempfile.mkdtemp(dir='.'))\n\
+             os.symlink(prompts, 'prompts')",
+        );
+    }
+
+    #[test]
+    fn bytecode_in_the_cache_leads_to_its_source() {
+        let mut project = Project::new(TWO_STEPS);
+        let home = TestDir::new();
+        project.variables = vec![
+            ("HOME", home.path().to_owned()),
+            ("PYTHONPYCACHEPREFIX", home.path().join(".cache/python")),
+        ];
+        project.repeat("--name compiling");
+        project.repeat("");
+
+        project.write("wording.py", "HINT = 'my careful'");
+        project.repeat("").pays(&["my careful"]);
+    }
+
+    #[test]
+    fn edit_is_measured_without_getcwd() {
+        assert_edit_is_measured("os.getcwd = None");
+    }
+
+    #[test]
+    fn script_of_untraced_child_is_recorded() {
+        for start in [
+            "[sys.executable, 'src/main.py'], env={**os.environ, 'PYTHONPATH': 'src'}",
+            "'python3 -X utf8 -uI main.py', shell=True, cwd='src'",
+        ] {
+            let project = Project::new(&format!(
+                "import subprocess\nprint(ask(subprocess.check_output({start}, text=True).strip()))"
+            ));
+            project.write("src/main.py", "print('my hurried')");
+            project.repeat("");
+            project.repeat("").pays(&[]).says("but not other files");
+
+            project.write("src/main.py", "print('my careful')");
+            project.repeat("").pays(&["my careful"]);
+        }
+    }
+
+    #[test]
+    fn untraced_child_after_the_last_call_is_noted() {
+        let project = Project::new("ask('my plan')\nprint(ask('my code'))\nos.system('python3 -S -c pass')");
+        project.repeat("");
+        project.repeat("").says("but not other files");
+    }
+
+    #[test]
+    fn database_in_wal_mode_is_an_input_unless_written() {
+        let project = Project::new(
+            "import sqlite3\n\
+             log, shots = sqlite3.connect('log.db'), sqlite3.connect('shots.db')\n\
+             shots.execute('select * from t')\n\
+             print(ask('my plan'), flush=True)\n\
+             log.executescript('insert into t values (1)')\n\
+             os._exit(0)",
+        );
+        let create = "import sqlite3, sys\n\
+                      database = sqlite3.connect(sys.argv[1])\n\
+                      database.executescript('pragma journal_mode=wal; create table t (a)')\n\
+                      database.close()";
+        for name in ["log.db", "shots.db"] {
+            let path = project.place.path().join(name);
+            assert!(host::succeeds(["python3", "-c", create, path.to_str().unwrap()]));
+        }
+        project.repeat("");
+
+        let summary = project.summary(0);
+        let files = summary["provenance"]["method_files"].as_object().unwrap();
+        let names: Vec<&str> = files.keys().map(String::as_str).collect();
+        assert_eq!(names, ["shots.db"]);
+    }
 }

@@ -74,7 +74,6 @@ fn run_with_only_refusals_is_no_success() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn repeat_takes_untried_problems_first() {
     let source = "def solve(problem):\n    \
                       print(problem.statement, file=open('observed.jsonl', 'a'), flush=True)\n    \
@@ -91,7 +90,6 @@ fn repeat_takes_untried_problems_first() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn baseline_waits_for_a_method_that_works() {
     let place = place_with_function(
         6,
@@ -119,60 +117,63 @@ fn baseline_waits_for_a_method_that_works() {
     assert!(!ran.stdout.contains("the baseline needs"), "{}", ran.stdout);
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn fleet_draws_no_baseline_for_a_broken_method() {
-    let place = place_with_function(6, "def solve(problem, text): return problem.ask(text)");
-    let server = answering(RIGHT);
-    let method = format!("mine={}/mine.py:solve", place.path().display());
-    let endpoint = format!("m={}", server.url());
-    let mut fleet = Fleet::start();
-    fleet.join(
-        &[
-            "--role=gen,eval",
-            "--slots=1",
-            "--method",
-            &method,
-            "--allow-method-args",
-            "--endpoint",
-            &endpoint,
-        ],
-        &[],
-    );
-    let submit = |flags: &str| {
-        let words = format!(
-            "submit --problems problems.jsonl --model m --method mine.py:solve --against-sampling \
-             --baseline-samples 2 --wait --lang en {flags}"
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn fleet_draws_no_baseline_for_a_broken_method() {
+        let place = place_with_function(6, "def solve(problem, text): return problem.ask(text)");
+        let server = answering(RIGHT);
+        let method = format!("mine={}/mine.py:solve", place.path().display());
+        let endpoint = format!("m={}", server.url());
+        let mut fleet = Fleet::start();
+        fleet.join(
+            &[
+                "--role=gen,eval",
+                "--slots=1",
+                "--method",
+                &method,
+                "--allow-method-args",
+                "--endpoint",
+                &endpoint,
+            ],
+            &[],
         );
-        let words: Vec<&str> = words.split_whitespace().collect();
-        fleet.client_in(place.path(), &words)
-    };
+        let submit = |flags: &str| {
+            let words = format!(
+                "submit --problems problems.jsonl --model m --method mine.py:solve --against-sampling \
+                 --baseline-samples 2 --wait --lang en {flags}"
+            );
+            let words: Vec<&str> = words.split_whitespace().collect();
+            fleet.client_in(place.path(), &words)
+        };
 
-    let broken = submit("");
-    assert_eq!(
-        (broken.code, server.calls_n()),
-        (Some(3), REASONING_CHECK),
-        "{}",
-        broken.stderr
-    );
-    assert!(
-        broken.stderr.contains("crashed on 5 samples"),
-        "{}",
-        broken.stderr
-    );
+        let broken = submit("");
+        assert_eq!(
+            (broken.code, server.calls_n()),
+            (Some(3), REASONING_CHECK),
+            "{}",
+            broken.stderr
+        );
+        assert!(
+            broken.stderr.contains("crashed on 5 samples"),
+            "{}",
+            broken.stderr
+        );
 
-    assert_ends_with_exception(&broken.stderr, "'text'");
+        assert_ends_with_exception(&broken.stderr, "'text'");
 
-    let mended = submit("--method-arg text=code --limit 2");
-    assert_eq!(
-        (mended.code, server.calls_n()),
-        (Some(0), REASONING_CHECK + 6),
-        "{}",
-        mended.stderr
-    );
-    assert!(
-        mended.stdout.contains("against plain sampling"),
-        "{}",
-        mended.stdout
-    );
+        let mended = submit("--method-arg text=code --limit 2");
+        assert_eq!(
+            (mended.code, server.calls_n()),
+            (Some(0), REASONING_CHECK + 6),
+            "{}",
+            mended.stderr
+        );
+        assert!(
+            mended.stdout.contains("against plain sampling"),
+            "{}",
+            mended.stdout
+        );
+    }
 }

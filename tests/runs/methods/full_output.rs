@@ -46,7 +46,6 @@ fn whole_output_comes_only_on_request() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn outputs_of_a_request_share_one_limit() {
     let seen = observe(
         r#"

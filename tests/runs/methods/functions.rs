@@ -79,7 +79,6 @@ fn broken_checker_uses_up_the_attempts() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn experiment_varies_functions_and_arguments() {
     let source = "def solve(problem, n): problem.ask(f'solve {n!r}')\ndef other(problem, n): problem.ask(f'other {n!r}')";
     let place = place_with_function(1, source);

@@ -68,7 +68,6 @@ fn method_that_is_always_killed_is_lost() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn suspended_worker_costs_no_time() {
     let place = place_with_trouble(
         "os.kill(os.getppid(), signal.SIGSTOP); time.sleep(4); os.kill(os.getppid(), signal.SIGCONT); time.sleep(0.5)",

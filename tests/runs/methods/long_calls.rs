@@ -36,7 +36,6 @@ fn late_server(place: &TestDir) -> ModelServer {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn timeouts_in_a_row_are_paid_for_once() {
     let place = place_with(&format!(
         "{IMPATIENT}print([impatient(prompt) for prompt in 'abcd'][-1])"
@@ -59,7 +58,6 @@ fn changing_requests_get_only_one_restart() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 #[expect(clippy::disallowed_methods, reason = "the delay is the input of this test")]
 fn openai_client_outlasts_its_timeout() {
     let Some(place) = place_with_sdk("tests/runs/methods/long_calls.py") else {

@@ -96,40 +96,6 @@ fn assert_nothing_hidden_was_sent(server: &ModelServer) {
 }
 
 #[test]
-fn recognised_rows_hide_extended_assertions() {
-    let place = place_with_extended_assertions();
-
-    for method in ["direct", "self-repair", "self-collaboration --max-rounds 2"] {
-        let server = answering(IDENTITY);
-        let ran = run_words(&place, &server, &format!("--method {method}"), 0);
-
-        assert_has(&ran.stdout, "(0/1)");
-        assert_nothing_hidden_was_sent(&server);
-    }
-}
-
-#[test]
-fn altered_copies_hide_extended_assertions() {
-    let sanitized = json!({"test": null, "prompt": "Write size.", "test_imports": ["import math"]});
-    let without_entry_point = json!({"test": null, "entry_point": null, "text": "Write size."});
-    let with_script = json!({"text": "Write size."});
-
-    for mut fields in [sanitized, without_entry_point, with_script] {
-        let mut assertions = extended_assertions();
-        if fields.get("test_imports").is_some() {
-            assertions.push("assert size(-7) == math.isqrt(49)".to_owned());
-        }
-        fields["test_list"] = json!(assertions);
-        let server = answering(ABSOLUTE);
-
-        let ran = run_words(&place_with_fields(&fields), &server, "--method direct", 0);
-
-        assert_has(&ran.stdout, "(1/1)");
-        assert_nothing_hidden_was_sent(&server);
-    }
-}
-
-#[test]
 fn extended_assertions_are_hidden_or_named() {
     let place = place_with_extended_assertions();
     let server = answering(IDENTITY);
@@ -169,7 +135,6 @@ fn example_script_does_not_count() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn finished_program_gets_no_import() {
     let head = "def size(x: Optional[int]):\n";
     let first = place_with_fields(&json!({}));
@@ -300,25 +265,6 @@ fn faulty_examples_reach_the_method_but_not_the_score() {
 }
 
 #[test]
-fn advised_draft_keeps_the_verdicts_and_the_prompt() {
-    let place = place_with_fields(&json!({
-        "sample_io": ["assert size(1) == 7"], "more_tests": ["assert size(2) == 7"],
-    }));
-    let server = answering(&format!("{ABSOLUTE}\n\nassert size(-2) == -2"));
-
-    let built_in = run_words(&place, &server, "--benchmark humaneval", 0);
-    assert_has(&built_in.stdout, "(1/1)");
-    follow_advice(&place, &built_in.stderr);
-
-    let drafted = run_words(&place, &server, "--benchmark my-benchmark --output-dir other", 0);
-    assert_has(&drafted.stdout, "(1/1)");
-    assert_has(&drafted.stderr, "`more_tests` do not count");
-    assert!(!drafted.stderr.contains("sample_io"), "{}", drafted.stderr);
-    let requests = server.requests();
-    assert_eq!(requests[0].body, requests[1].body);
-}
-
-#[test]
 fn refused_row_names_the_command_that_reads_it() {
     let place = place_with_fields(&json!({
         "task_id": null, "name": "a", "language": "py", "stop_tokens": [], "canonical_solution": "#include <cmath>",
@@ -335,7 +281,6 @@ fn refused_row_names_the_command_that_reads_it() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn method_that_ran_all_scoring_tests_is_named() {
     let place = place_with_fields(&json!({"test": null, "test_list": ["assert size(-4) == 4"]}));
     let server = answering(ABSOLUTE);
@@ -410,39 +355,6 @@ fn missing_hidden_tests_are_named() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn hidden_test_that_repeats_the_examples_is_named() {
-    for (example, is_named) in [("assert size(3) == 3", true), ("assert size(4) == 4", false)] {
-        let place = place_with_fields(&json!({"given_tests": [example]}));
-        typed(&place, "dataset new mine --problems problems.jsonl");
-
-        let shown = typed(&place, &format!("{EVALUATE} --benchmark mine")).stdout;
-        assert_eq!(shown.contains(ONLY_PUBLIC), is_named, "{shown}");
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn signature_needs_no_import_from_typing() {
-    let head = "def size(x: Optional[int]):\n";
-    let body = "    return abs(x)\n";
-    let place = place_with_fields(&json!({"prompt": head, "canonical_solution": body}));
-    let bare = format!("import operator  # has abs\n{head}    return operator.abs(x)\n");
-
-    for (flags, answer) in [
-        ("--benchmark humaneval", bare.as_str()),
-        ("--method mine.py:solve", &bare),
-        ("--api completions", body),
-    ] {
-        assert_has(&run_words(&place, &answering(answer), flags, 0).stdout, "(1/1)");
-    }
-    assert_has(
-        &typed(&place, "dataset verify problems.jsonl").stdout,
-        "1 of 1 correct",
-    );
-}
-
-#[test]
 fn further_choices_get_a_warning() {
     let place = place_with_fields(&json!({}));
     for (count, is_named) in [(1, false), (3, true)] {
@@ -469,23 +381,6 @@ fn reported_results(place: &TestDir) -> Vec<Value> {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn repair_example_reports_rounds_and_roles() {
-    let Some(place) = sdk::place_with_sdk("deploy/methods/repair.py") else {
-        return;
-    };
-    let server = ModelServer::in_sequence([WRONG, "I cannot.", RIGHT].map(ScriptedResponse::text));
-
-    run(&place, &server, &["--evaluate-rounds", "--fail-under", "100"], 0);
-
-    assert_eq!(json!(reported_results(&place)), json!([false, false, null]));
-    let calls = lines(&place.run_dir().join("ledger.jsonl"));
-    let roles: Vec<&Value> = calls.iter().map(|call| &call["speaker"]).collect();
-    assert_eq!(roles, ["coder", "repairer", "repairer"]);
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn adapter_outlasts_the_limit_on_rounds() {
     let method = "from reporting import report_round\ndef solve(problem):\n    \
                   for _ in range(52): report_round(problem, 'print(0)', False)\n    \
@@ -499,4 +394,107 @@ fn adapter_outlasts_the_limit_on_rounds() {
     let mut expected = vec![json!(false); 50];
     expected.push(Value::Null);
     assert_eq!(reported_results(&place), expected);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn recognised_rows_hide_extended_assertions() {
+        let place = place_with_extended_assertions();
+
+        for method in ["direct", "self-repair", "self-collaboration --max-rounds 2"] {
+            let server = answering(IDENTITY);
+            let ran = run_words(&place, &server, &format!("--method {method}"), 0);
+
+            assert_has(&ran.stdout, "(0/1)");
+            assert_nothing_hidden_was_sent(&server);
+        }
+    }
+
+    #[test]
+    fn altered_copies_hide_extended_assertions() {
+        let sanitized = json!({"test": null, "prompt": "Write size.", "test_imports": ["import math"]});
+        let without_entry_point = json!({"test": null, "entry_point": null, "text": "Write size."});
+        let with_script = json!({"text": "Write size."});
+
+        for mut fields in [sanitized, without_entry_point, with_script] {
+            let mut assertions = extended_assertions();
+            if fields.get("test_imports").is_some() {
+                assertions.push("assert size(-7) == math.isqrt(49)".to_owned());
+            }
+            fields["test_list"] = json!(assertions);
+            let server = answering(ABSOLUTE);
+
+            let ran = run_words(&place_with_fields(&fields), &server, "--method direct", 0);
+
+            assert_has(&ran.stdout, "(1/1)");
+            assert_nothing_hidden_was_sent(&server);
+        }
+    }
+
+    #[test]
+    fn advised_draft_keeps_the_verdicts_and_the_prompt() {
+        let place = place_with_fields(&json!({
+            "sample_io": ["assert size(1) == 7"], "more_tests": ["assert size(2) == 7"],
+        }));
+        let server = answering(&format!("{ABSOLUTE}\n\nassert size(-2) == -2"));
+
+        let built_in = run_words(&place, &server, "--benchmark humaneval", 0);
+        assert_has(&built_in.stdout, "(1/1)");
+        follow_advice(&place, &built_in.stderr);
+
+        let drafted = run_words(&place, &server, "--benchmark my-benchmark --output-dir other", 0);
+        assert_has(&drafted.stdout, "(1/1)");
+        assert_has(&drafted.stderr, "`more_tests` do not count");
+        assert!(!drafted.stderr.contains("sample_io"), "{}", drafted.stderr);
+        let requests = server.requests();
+        assert_eq!(requests[0].body, requests[1].body);
+    }
+
+    #[test]
+    fn hidden_test_that_repeats_the_examples_is_named() {
+        for (example, is_named) in [("assert size(3) == 3", true), ("assert size(4) == 4", false)] {
+            let place = place_with_fields(&json!({"given_tests": [example]}));
+            typed(&place, "dataset new mine --problems problems.jsonl");
+
+            let shown = typed(&place, &format!("{EVALUATE} --benchmark mine")).stdout;
+            assert_eq!(shown.contains(ONLY_PUBLIC), is_named, "{shown}");
+        }
+    }
+
+    #[test]
+    fn signature_needs_no_import_from_typing() {
+        let head = "def size(x: Optional[int]):\n";
+        let body = "    return abs(x)\n";
+        let place = place_with_fields(&json!({"prompt": head, "canonical_solution": body}));
+        let bare = format!("import operator  # has abs\n{head}    return operator.abs(x)\n");
+
+        for (flags, answer) in [
+            ("--benchmark humaneval", bare.as_str()),
+            ("--method mine.py:solve", &bare),
+            ("--api completions", body),
+        ] {
+            assert_has(&run_words(&place, &answering(answer), flags, 0).stdout, "(1/1)");
+        }
+        assert_has(
+            &typed(&place, "dataset verify problems.jsonl").stdout,
+            "1 of 1 correct",
+        );
+    }
+
+    #[test]
+    fn repair_example_reports_rounds_and_roles() {
+        let Some(place) = sdk::place_with_sdk("deploy/methods/repair.py") else {
+            return;
+        };
+        let server = ModelServer::in_sequence([WRONG, "I cannot.", RIGHT].map(ScriptedResponse::text));
+
+        run(&place, &server, &["--evaluate-rounds", "--fail-under", "100"], 0);
+
+        assert_eq!(json!(reported_results(&place)), json!([false, false, null]));
+        let calls = lines(&place.run_dir().join("ledger.jsonl"));
+        let roles: Vec<&Value> = calls.iter().map(|call| &call["speaker"]).collect();
+        assert_eq!(roles, ["coder", "repairer", "repairer"]);
+    }
 }

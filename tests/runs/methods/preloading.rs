@@ -118,83 +118,6 @@ def solve(problem):
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn only_a_chosen_seed_gives_all_samples_the_same_numbers() {
-    let Some(first_line) = python_with_packages() else {
-        return;
-    };
-    let method = "\
-import numpy, random
-
-def solve(problem):
-    heavy.observe({'python': random.random(), 'numpy': numpy.random.rand(), 'generator': heavy.draw()})
-";
-    let unseeded = "GENERATOR = numpy.random.default_rng(); draw = lambda: GENERATOR.spawn(1)[0].random()";
-    let seeded_by_system = "random.seed(); numpy.random.seed(); draw = numpy.random.RandomState().rand";
-    let restored = "\
-states = random.getstate(), numpy.random.get_state()
-random.seed(0); numpy.random.seed(0); random.random(); numpy.random.rand()
-random.setstate(states[0]); numpy.random.set_state(states[1])
-draw = numpy.random.default_rng().random";
-    let seeded =
-        "random.seed(1); numpy.random.seed(1); draw = numpy.random.default_rng(2**127 + 1).random; draw()";
-
-    for (module, expected) in [(unseeded, 3), (seeded_by_system, 3), (restored, 3), (seeded, 1)] {
-        let place = project(3, &format!("import numpy, random\n{module}"), method);
-        prepend(&place, &first_line);
-        run_function(&place, &answering(RIGHT), "--generate-only", 0);
-
-        assert_eq!(loaders(&place).len(), 1, "{module}");
-        for key in ["python", "numpy", "generator"] {
-            assert_eq!(
-                distinct_count(&observed(&place), key),
-                expected,
-                "{key}: {module}"
-            );
-        }
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn modules_that_cannot_be_shared_are_imported_by_each_sample() {
-    let thread = "import threading, time\nthreading.Thread(target=time.sleep, args=[99], name='batcher', daemon=True).start()";
-    let call = "import urllib.request\nurl = os.environ['OPENAI_BASE_URL'] + '/models'\n\
-                try: urllib.request.urlopen(url)\nexcept OSError: pass";
-
-    for (module, header, reason) in [
-        (thread, "", "starts the thread `batcher`"),
-        (
-            "import sqlite3\nDB = sqlite3.connect('notes.db')",
-            "",
-            "notes.db` open",
-        ),
-        (
-            "import random\nSHOT = random.random()",
-            "",
-            "draws random numbers without a seed",
-        ),
-        ("import mmap\nCOUNTS = mmap.mmap(-1, 8)", "", "has shared memory"),
-        (call, "", "has no endpoint while it is imported"),
-        ("", "#preload: json,typo # slow\r\n", "No module named 'typo'"),
-    ] {
-        let place = project(2, module, ASKING);
-        prepend(&place, header);
-        let ran = run_function(&place, &answering(RIGHT), "--fail-under 100", 0);
-
-        assert_eq!(
-            ran.stderr.matches("`# preload:` has no effect").count(),
-            1,
-            "{}",
-            ran.stderr
-        );
-        assert_has(&ran.stderr, reason);
-        assert!(loaders(&place).len() >= 2);
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn use_of_the_parents_client_or_directory_is_never_scored() {
     let Some(first_line) = python_with_packages() else {
         return;
@@ -232,43 +155,6 @@ def solve(problem):
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn only_an_installed_dependency_may_draw_at_import() {
-    for (module, named, is_shared) in [
-        ("import ids", "heavy", true),
-        ("import ids", "heavy, ids", false),
-        ("import ids\nSHOT = ids.draw()", "heavy", false),
-        (
-            "import random\nSHOT = random.random()\nimport ids",
-            "heavy",
-            false,
-        ),
-    ] {
-        let module = format!("import sys\nsys.path.append(os.path.abspath('site-packages'))\n{module}");
-        let place = project(2, &module, ASKING);
-        prepend(&place, &format!("# preload: {named}\n"));
-        let packages = place.path().join("site-packages");
-        fs::create_dir(&packages).unwrap();
-        fs::write(
-            packages.join("ids.py"),
-            "from random import random as draw\nFIRST = draw()\n",
-        )
-        .unwrap();
-
-        let ran = run_function(&place, &answering(RIGHT), "--fail-under 100", 0);
-
-        assert_eq!(
-            ran.stderr.contains("draws random numbers"),
-            !is_shared,
-            "{module}\n{}",
-            ran.stderr
-        );
-        assert_eq!(loaders(&place).len() == 1, is_shared, "{module}");
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn samples_can_use_openmp_after_their_parent() {
     let module = "\
 import ctypes
@@ -297,7 +183,6 @@ compute()
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn forked_sample_fails_like_any_other() {
     let method = "\
 import os, subprocess, time
@@ -328,7 +213,6 @@ def solve(problem):
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn modules_are_imported_again_if_their_process_or_their_input_is_gone() {
     let method = "\
 import os
@@ -354,7 +238,6 @@ def solve(problem):
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn killed_worker_leaves_no_process_behind() {
     let method = "import os, time\ndef solve(problem):\n    heavy.observe(os.getpid())\n    time.sleep(600)";
     let place = project(1, "", method);
@@ -385,4 +268,117 @@ fn killed_worker_leaves_no_process_behind() {
     wait_until("both processes have ended", || {
         !is_alive(parent) && !is_alive(sample)
     });
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn only_a_chosen_seed_gives_all_samples_the_same_numbers() {
+        let Some(first_line) = python_with_packages() else {
+            return;
+        };
+        let method = "\
+    import numpy, random
+
+def solve(problem):
+    heavy.observe({'python': random.random(), 'numpy': numpy.random.rand(), 'generator': heavy.draw()})
+";
+        let unseeded =
+            "GENERATOR = numpy.random.default_rng(); draw = lambda: GENERATOR.spawn(1)[0].random()";
+        let seeded_by_system = "random.seed(); numpy.random.seed(); draw = numpy.random.RandomState().rand";
+        let restored = "\
+    states = random.getstate(), numpy.random.get_state()
+random.seed(0); numpy.random.seed(0); random.random(); numpy.random.rand()
+random.setstate(states[0]); numpy.random.set_state(states[1])
+draw = numpy.random.default_rng().random";
+        let seeded = "random.seed(1); numpy.random.seed(1); draw = numpy.random.default_rng(2**127 + 1).random; draw()";
+
+        for (module, expected) in [(unseeded, 3), (seeded_by_system, 3), (restored, 3), (seeded, 1)] {
+            let place = project(3, &format!("import numpy, random\n{module}"), method);
+            prepend(&place, &first_line);
+            run_function(&place, &answering(RIGHT), "--generate-only", 0);
+
+            assert_eq!(loaders(&place).len(), 1, "{module}");
+            for key in ["python", "numpy", "generator"] {
+                assert_eq!(
+                    distinct_count(&observed(&place), key),
+                    expected,
+                    "{key}: {module}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn modules_that_cannot_be_shared_are_imported_by_each_sample() {
+        let thread = "import threading, time\nthreading.Thread(target=time.sleep, args=[99], name='batcher', daemon=True).start()";
+        let call = "import urllib.request\nurl = os.environ['OPENAI_BASE_URL'] + '/models'\n\
+                    try: urllib.request.urlopen(url)\nexcept OSError: pass";
+
+        for (module, header, reason) in [
+            (thread, "", "starts the thread `batcher`"),
+            (
+                "import sqlite3\nDB = sqlite3.connect('notes.db')",
+                "",
+                "notes.db` open",
+            ),
+            (
+                "import random\nSHOT = random.random()",
+                "",
+                "draws random numbers without a seed",
+            ),
+            ("import mmap\nCOUNTS = mmap.mmap(-1, 8)", "", "has shared memory"),
+            (call, "", "has no endpoint while it is imported"),
+            ("", "#preload: json,typo # slow\r\n", "No module named 'typo'"),
+        ] {
+            let place = project(2, module, ASKING);
+            prepend(&place, header);
+            let ran = run_function(&place, &answering(RIGHT), "--fail-under 100", 0);
+
+            assert_eq!(
+                ran.stderr.matches("`# preload:` has no effect").count(),
+                1,
+                "{}",
+                ran.stderr
+            );
+            assert_has(&ran.stderr, reason);
+            assert!(loaders(&place).len() >= 2);
+        }
+    }
+
+    #[test]
+    fn only_an_installed_dependency_may_draw_at_import() {
+        for (module, named, is_shared) in [
+            ("import ids", "heavy", true),
+            ("import ids", "heavy, ids", false),
+            ("import ids\nSHOT = ids.draw()", "heavy", false),
+            (
+                "import random\nSHOT = random.random()\nimport ids",
+                "heavy",
+                false,
+            ),
+        ] {
+            let module = format!("import sys\nsys.path.append(os.path.abspath('site-packages'))\n{module}");
+            let place = project(2, &module, ASKING);
+            prepend(&place, &format!("# preload: {named}\n"));
+            let packages = place.path().join("site-packages");
+            fs::create_dir(&packages).unwrap();
+            fs::write(
+                packages.join("ids.py"),
+                "from random import random as draw\nFIRST = draw()\n",
+            )
+            .unwrap();
+
+            let ran = run_function(&place, &answering(RIGHT), "--fail-under 100", 0);
+
+            assert_eq!(
+                ran.stderr.contains("draws random numbers"),
+                !is_shared,
+                "{module}\n{}",
+                ran.stderr
+            );
+            assert_eq!(loaders(&place).len() == 1, is_shared, "{module}");
+        }
+    }
 }

@@ -30,64 +30,6 @@ pub(super) fn place_with_sdk(path: &str) -> Option<TestDir> {
         })
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn examples_find_the_right_program() {
-    for (example, calls_n) in [("best_of_n", 4), ("repair", 3)] {
-        let path = format!("deploy/methods/{example}.py");
-        assert!(
-            fs::read_to_string(workspace().join(&path))
-                .unwrap()
-                .lines()
-                .count()
-                < 40
-        );
-        let Some(place) = place_with_sdk(&path) else {
-            return;
-        };
-        let server = ModelServer::in_sequence([WRONG, "I cannot.", RIGHT, WRONG].map(ScriptedResponse::text));
-        run(&place, &server, &["--fail-under", "100"], 0);
-        assert_eq!(server.calls_n(), calls_n, "{example}");
-    }
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn agreement_chooses_the_majority() {
-    let Some(place) = place_with_sdk("deploy/methods/agreement.py") else {
-        return;
-    };
-    super::rounds::write_function(&place);
-    let answers =
-        ["1", "len(s)", "len(s) + 0", "len(s)", "1"].map(|it| format!("def strlen(s):\n    return {it}"));
-    let replies = answers
-        .into_iter()
-        .chain(["```python\nstrlen('ab')\n```".to_owned()]);
-    let server = ModelServer::in_sequence(replies.map(ScriptedResponse::text));
-    run(&place, &server, &["--fail-under", "100"], 0);
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn socks_proxy_is_kept_and_crashes_no_client() {
-    for scheme in ["socks5", "socks4"] {
-        let Some(place) = place_with_sdk("tests/runs/methods/socks.py") else {
-            return;
-        };
-        let server = answering(RIGHT);
-        let mut command = command(&place, &server, &["--fail-under", "100"]);
-        for name in ["all_proxy", "http_proxy", "no_proxy"] {
-            command.env_remove(name).env_remove(name.to_ascii_uppercase());
-        }
-        command.env("ALL_PROXY", format!("{scheme}://127.0.0.1:1"));
-
-        let ran = ProcessOutput::of(command.output().unwrap());
-
-        assert_eq!(ran.code, Some(0), "{}", ran.stderr);
-        assert_eq!(server.calls_n(), 2, "{scheme}");
-    }
-}
-
 /// Returns a stream in which the model calls the tool `run`.
 fn tool_call(api: ApiFormat) -> ScriptedResponse {
     let usage = json!({"input_tokens": 10, "output_tokens": 2});
@@ -161,15 +103,8 @@ fn conversation(api: ApiFormat) -> (&'static str, Value) {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn tools_work_with_every_api() {
     check_tools_with_every_api("tests/runs/methods/tools.py");
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn responses_work_and_replay_with_every_api() {
-    check_tools_with_every_api("tests/runs/methods/responses.py");
 }
 
 fn check_tools_with_every_api(method: &str) {
@@ -189,5 +124,70 @@ fn check_tools_with_every_api(method: &str) {
         assert_eq!(server.requests()[1].body[field], expected, "{api}");
         let transcript = lines(&place.run_dir().join("problem_001/transcript.jsonl"));
         assert_eq!(transcript[0]["tool_calls"][0]["function"]["name"], "run");
+    }
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn examples_find_the_right_program() {
+        for (example, calls_n) in [("best_of_n", 4), ("repair", 3)] {
+            let path = format!("deploy/methods/{example}.py");
+            assert!(
+                fs::read_to_string(workspace().join(&path))
+                    .unwrap()
+                    .lines()
+                    .count()
+                    < 40
+            );
+            let Some(place) = place_with_sdk(&path) else {
+                return;
+            };
+            let server =
+                ModelServer::in_sequence([WRONG, "I cannot.", RIGHT, WRONG].map(ScriptedResponse::text));
+            run(&place, &server, &["--fail-under", "100"], 0);
+            assert_eq!(server.calls_n(), calls_n, "{example}");
+        }
+    }
+
+    #[test]
+    fn agreement_chooses_the_majority() {
+        let Some(place) = place_with_sdk("deploy/methods/agreement.py") else {
+            return;
+        };
+        crate::runs::methods::rounds::write_function(&place);
+        let answers =
+            ["1", "len(s)", "len(s) + 0", "len(s)", "1"].map(|it| format!("def strlen(s):\n    return {it}"));
+        let replies = answers
+            .into_iter()
+            .chain(["```python\nstrlen('ab')\n```".to_owned()]);
+        let server = ModelServer::in_sequence(replies.map(ScriptedResponse::text));
+        run(&place, &server, &["--fail-under", "100"], 0);
+    }
+
+    #[test]
+    fn socks_proxy_is_kept_and_crashes_no_client() {
+        for scheme in ["socks5", "socks4"] {
+            let Some(place) = place_with_sdk("tests/runs/methods/socks.py") else {
+                return;
+            };
+            let server = answering(RIGHT);
+            let mut command = command(&place, &server, &["--fail-under", "100"]);
+            for name in ["all_proxy", "http_proxy", "no_proxy"] {
+                command.env_remove(name).env_remove(name.to_ascii_uppercase());
+            }
+            command.env("ALL_PROXY", format!("{scheme}://127.0.0.1:1"));
+
+            let ran = ProcessOutput::of(command.output().unwrap());
+
+            assert_eq!(ran.code, Some(0), "{}", ran.stderr);
+            assert_eq!(server.calls_n(), 2, "{scheme}");
+        }
+    }
+
+    #[test]
+    fn responses_work_and_replay_with_every_api() {
+        check_tools_with_every_api("tests/runs/methods/responses.py");
     }
 }

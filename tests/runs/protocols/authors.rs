@@ -75,30 +75,6 @@ fn test_that_does_not_compile_is_the_error_of_the_benchmark() {
 }
 
 #[test]
-fn unittest_classes_decide_whatever_runs_them() {
-    let ends = [
-        "",
-        "unittest.main()\n",
-        "unittest.TextTestRunner().run(unittest.defaultTestLoader.loadTestsFromTestCase(Twice))\n",
-        "from solution import twice\n",
-        "@unittest.skip('later')\nclass Later(Twice):\n    pass\n",
-    ];
-    let tests = ends.map(|end| format!("{CLASS}{end}"));
-    for judging in ["", "separate = false"] {
-        let ran = run_coordinator(
-            &benchmark(&tests.each_ref().map(|test| (RIGHT, &**test)), judging),
-            0,
-            VERIFY,
-        );
-        assert_contains(
-            &ran.stdout,
-            "5 of 5 correct programs accepted, 5 of 5 incorrect programs rejected",
-        );
-        assert_contains(&ran.stderr, "the tests of 1 of 5 problems may skip some checks");
-    }
-}
-
-#[test]
 fn classes_of_one_file_behave_as_under_unittest() {
     let test = format!(
         "{CLASS}        open('left', 'w').close()\n\
@@ -153,53 +129,6 @@ fn constant_answers_and_broken_later_tests_are_found() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn drafts_of_common_rows_verify() {
-    let check = "def check(f):\n    assert f(2) == 4\n";
-    for row in [
-        json!({"task_id": 1, "entry_point": "twice", "prompt": "def twice(n):\n", "canonical_solution": "    return 2 * n\n", "test": check}),
-        json!({"text": "Write twice.", "code": RIGHT, "test_list": ["assert twice(2) == 4"], "test_setup_code": ""}),
-        json!({"name": "x\"\n[", "question": "Write twice.", "solution": RIGHT, "unit tests": CLASS, "function": "twice"}),
-        json!({"id": 1, "problem": "Double it.", "solutions": ["print(2 * int(input()))"],
-            "examples": [{"input": "1", "output": "2"}], "tests": r#"{"inputs": ["2"], "outputs": ["4"]}"#}),
-        json!({"prefix": "def twice(n):\n    return", "middle": " 2 *", "suffix": " n\n", "test": "assert twice(2) == 4"}),
-        json!({"Task ID": 1, "Question": "Double it.", "Input": "2", "Output": "4", "Solution": "print(2 * int(input()))"}),
-        json!({"problem": "Write twice.", "code": "pass", "reference": "0", "solution": format!("```python\n{RIGHT}```"), "test": CLASS}),
-        json!({"prompt": "def twice(n):\n", "solution": "    return n + n", "entry_point": "twice",
-            "test_start": "def check(candidate):", "test": ["    assert candidate(2) == 4"]}),
-    ] {
-        let place = TestDir::new();
-        write(&place, "rows.jsonl", &row.to_string());
-        let drafted = run_coordinator(&place, 0, "dataset new own --problems rows.jsonl");
-        assert_contains(&drafted.stderr, VERIFY);
-        let draft = fs::read_to_string(place.path().join("own/benchmark.toml")).unwrap();
-        let ran = place.coordinator(&Vec::from_iter(VERIFY.split(' ')));
-        assert!(
-            ran.stdout.contains("1 of 1 correct") && ran.code == Some(0),
-            "{draft}{ran:#?}"
-        );
-        assert_contains(
-            &run_coordinator(&place, 1, "dataset new own --problems own/rows.jsonl").stderr,
-            "exists already",
-        );
-    }
-}
-
-#[test]
-fn draft_continues_statements_and_allows_missing_solutions() {
-    let place = TestDir::new();
-    let row = |id, body: Option<&str>| json!({"task_id": id, "entry_point": "twice", "prompt": "def twice(n):\n", "canonical_solution": body, "test": "assert twice(2) == 4"});
-    let rows = format!("{}\n{}\n", row(1, None), row(2, Some("    return 2 * n\n")));
-    write(&place, "own/rows.jsonl", &rows);
-    run_coordinator(&place, 0, "dataset new own --problems own/rows.jsonl");
-    let verified = run_coordinator(&place, 0, VERIFY);
-    assert_contains(&verified.stderr, "1 of 2 problems has no solution");
-    let server = ModelServer::start(|_| ScriptedResponse::text("    return 2 * n\nprint(1 / 0)"));
-    run(&place, &server, "--benchmark ./own --api completions");
-    assert_eq!(summary(&place)["passed"], 2);
-}
-
-#[test]
 fn draft_makes_one_call_and_verifying_nothing_fails() {
     let place = TestDir::new();
     write(
@@ -233,4 +162,78 @@ fn tagged_answer_keeps_its_indentation_and_cruxeval_its_verdict() {
         (&*program, &summary(&place)["passed"]),
         ("ANSWER = \"    'a==b'\"\n", &json!(1))
     );
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn unittest_classes_decide_whatever_runs_them() {
+        let ends = [
+            "",
+            "unittest.main()\n",
+            "unittest.TextTestRunner().run(unittest.defaultTestLoader.loadTestsFromTestCase(Twice))\n",
+            "from solution import twice\n",
+            "@unittest.skip('later')\nclass Later(Twice):\n    pass\n",
+        ];
+        let tests = ends.map(|end| format!("{CLASS}{end}"));
+        for judging in ["", "separate = false"] {
+            let ran = run_coordinator(
+                &benchmark(&tests.each_ref().map(|test| (RIGHT, &**test)), judging),
+                0,
+                VERIFY,
+            );
+            assert_contains(
+                &ran.stdout,
+                "5 of 5 correct programs accepted, 5 of 5 incorrect programs rejected",
+            );
+            assert_contains(&ran.stderr, "the tests of 1 of 5 problems may skip some checks");
+        }
+    }
+
+    #[test]
+    fn drafts_of_common_rows_verify() {
+        let check = "def check(f):\n    assert f(2) == 4\n";
+        for row in [
+            json!({"task_id": 1, "entry_point": "twice", "prompt": "def twice(n):\n", "canonical_solution": "    return 2 * n\n", "test": check}),
+            json!({"text": "Write twice.", "code": RIGHT, "test_list": ["assert twice(2) == 4"], "test_setup_code": ""}),
+            json!({"name": "x\"\n[", "question": "Write twice.", "solution": RIGHT, "unit tests": CLASS, "function": "twice"}),
+            json!({"id": 1, "problem": "Double it.", "solutions": ["print(2 * int(input()))"],
+                "examples": [{"input": "1", "output": "2"}], "tests": r#"{"inputs": ["2"], "outputs": ["4"]}"#}),
+            json!({"prefix": "def twice(n):\n    return", "middle": " 2 *", "suffix": " n\n", "test": "assert twice(2) == 4"}),
+            json!({"Task ID": 1, "Question": "Double it.", "Input": "2", "Output": "4", "Solution": "print(2 * int(input()))"}),
+            json!({"problem": "Write twice.", "code": "pass", "reference": "0", "solution": format!("```python\n{RIGHT}```"), "test": CLASS}),
+            json!({"prompt": "def twice(n):\n", "solution": "    return n + n", "entry_point": "twice",
+                "test_start": "def check(candidate):", "test": ["    assert candidate(2) == 4"]}),
+        ] {
+            let place = TestDir::new();
+            write(&place, "rows.jsonl", &row.to_string());
+            let drafted = run_coordinator(&place, 0, "dataset new own --problems rows.jsonl");
+            assert_contains(&drafted.stderr, VERIFY);
+            let draft = fs::read_to_string(place.path().join("own/benchmark.toml")).unwrap();
+            let ran = place.coordinator(&Vec::from_iter(VERIFY.split(' ')));
+            assert!(
+                ran.stdout.contains("1 of 1 correct") && ran.code == Some(0),
+                "{draft}{ran:#?}"
+            );
+            assert_contains(
+                &run_coordinator(&place, 1, "dataset new own --problems own/rows.jsonl").stderr,
+                "exists already",
+            );
+        }
+    }
+
+    #[test]
+    fn draft_continues_statements_and_allows_missing_solutions() {
+        let place = TestDir::new();
+        let row = |id, body: Option<&str>| json!({"task_id": id, "entry_point": "twice", "prompt": "def twice(n):\n", "canonical_solution": body, "test": "assert twice(2) == 4"});
+        let rows = format!("{}\n{}\n", row(1, None), row(2, Some("    return 2 * n\n")));
+        write(&place, "own/rows.jsonl", &rows);
+        run_coordinator(&place, 0, "dataset new own --problems own/rows.jsonl");
+        let verified = run_coordinator(&place, 0, VERIFY);
+        assert_contains(&verified.stderr, "1 of 2 problems has no solution");
+        let server = ModelServer::start(|_| ScriptedResponse::text("    return 2 * n\nprint(1 / 0)"));
+        run(&place, &server, "--benchmark ./own --api completions");
+        assert_eq!(summary(&place)["passed"], 2);
+    }
 }

@@ -64,23 +64,6 @@ fn flag_limits_each_call_and_not_the_test() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn flag_lets_a_call_exceed_four_seconds() {
-    let place = place_with_call_of(5.0);
-    let evaluate = format!("{EVALUATE} --samples s.jsonl");
-
-    run_coordinator(&place, 0, &format!("{evaluate} --output-dir usual"));
-    assert_eq!(verdicts_in(&only_run_in(&place, "usual")), ["AC", "TLE"]);
-
-    run_coordinator(
-        &place,
-        0,
-        &format!("{evaluate} --time-limit 30s --output-dir higher"),
-    );
-    assert_eq!(verdicts_in(&only_run_in(&place, "higher")), ["AC", "AC"]);
-}
-
-#[test]
 fn run_without_the_flag_is_reproduced_without_it() {
     let place = place_with_call_of(0.0);
     run_coordinator(&place, 0, &format!("{EVALUATE} --samples s.jsonl"));
@@ -143,4 +126,24 @@ fn protocol_still_sets_the_limit_of_a_test() {
         "evaluate --benchmark ./mine --problems p.jsonl --samples s.jsonl",
     );
     assert_eq!(verdicts_in(&place.run_dir()), ["TLE", "AC"]);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn flag_lets_a_call_exceed_four_seconds() {
+        let place = place_with_call_of(5.0);
+        let evaluate = format!("{EVALUATE} --samples s.jsonl");
+
+        run_coordinator(&place, 0, &format!("{evaluate} --output-dir usual"));
+        assert_eq!(verdicts_in(&only_run_in(&place, "usual")), ["AC", "TLE"]);
+
+        run_coordinator(
+            &place,
+            0,
+            &format!("{evaluate} --time-limit 30s --output-dir higher"),
+        );
+        assert_eq!(verdicts_in(&only_run_in(&place, "higher")), ["AC", "AC"]);
+    }
 }

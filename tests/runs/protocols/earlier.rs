@@ -31,27 +31,6 @@ fn shouting() -> ModelServer {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn time_limit_of_a_protocol_needs_the_benchmark_flag() {
-    let (place, server) = (place(), shouting());
-    for (flags, passed, time_limit) in [
-        ("--method direct --comparator code-contests", 1, "10s"),
-        ("--method direct", 0, "10s"),
-        ("--benchmark apps", 0, "4s"),
-    ] {
-        run(&place, &server, &format!("--problems apps.jsonl {flags}"));
-        let summary = summary(&place);
-        assert_eq!(
-            json!([summary["passed"], summary["provenance"]["time_limit"]]),
-            json!([passed, time_limit])
-        );
-    }
-    run(&place, &server, &format!("{SUBMIT_FLAGS} {EARLIER_FLAGS}"));
-    assert!(departures(&place).contains(&"time-limit 10s 4s".to_owned()));
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn chat_answer_to_humaneval_plus_is_judged_alone() {
     let place = place();
     let answer = "```python\ndef root(x):\n    return math.isqrt(x)\n```";
@@ -74,7 +53,6 @@ fn chat_answer_to_humaneval_plus_is_judged_alone() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn base_prompt_is_stripped_as_in_the_harness() {
     let place = place();
     let server = ModelServer::start(|_| ScriptedResponse::text("\n    echo 2\n}"));
@@ -163,7 +141,6 @@ fn experiment_finds_the_directories_of_the_last_release() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn run_under_the_earlier_protocol_is_not_paid_again() {
     let (place, server) = (place(), shouting());
     write(&place, "paper.toml", "model = 'm'");
@@ -197,5 +174,28 @@ fn run_under_the_earlier_protocol_is_not_paid_again() {
         };
         assert!(!stderr_of(EARLIER_FLAGS).contains("has changed"));
         assert_contains(&stderr_of(""), "time-limit=10s (now 4s)\nhint: to measure again");
+    }
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn time_limit_of_a_protocol_needs_the_benchmark_flag() {
+        let (place, server) = (place(), shouting());
+        for (flags, passed, time_limit) in [
+            ("--method direct --comparator code-contests", 1, "10s"),
+            ("--method direct", 0, "10s"),
+            ("--benchmark apps", 0, "4s"),
+        ] {
+            run(&place, &server, &format!("--problems apps.jsonl {flags}"));
+            let summary = summary(&place);
+            assert_eq!(
+                json!([summary["passed"], summary["provenance"]["time_limit"]]),
+                json!([passed, time_limit])
+            );
+        }
+        run(&place, &server, &format!("{SUBMIT_FLAGS} {EARLIER_FLAGS}"));
+        assert!(departures(&place).contains(&"time-limit 10s 4s".to_owned()));
     }
 }

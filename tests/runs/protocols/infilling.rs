@@ -137,7 +137,6 @@ fn format_is_never_guessed_or_dropped() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn references_and_samples_are_judged_with_their_suffix() {
     let place = place();
     run_coordinator(&place, 0, "dataset verify p.jsonl");

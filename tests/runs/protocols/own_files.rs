@@ -30,7 +30,6 @@ fn with(listing: &str) -> TestDir {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn data_files_reach_tests_but_not_a_separate_program() {
     let place = with(WITH_FILES);
     run_coordinator(&place, 0, "dataset verify ./own --ids count");
@@ -68,7 +67,6 @@ fn missing_pytest_says_how_to_install_it() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn samples_of_other_tools_are_judged() {
     let place = with(PROBLEMS);
     let (program, reply) = (
@@ -134,7 +132,6 @@ fn samples_of_other_tools_are_judged() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn shown_prompt_is_the_one_that_is_sent() {
     if !host::has_program(Need::COMPILERS, "g++") {
         return;

@@ -22,38 +22,6 @@ fn last_sampling(server: &ModelServer) -> Value {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn protocol_turns_off_the_defaults_of_known_servers() {
-    let place = place();
-    let server = ModelServer::start(|_| ScriptedResponse::text(RIGHT));
-    let tests = json!({"inputs": [""], "outputs": ["2"]});
-    let row = json!({"problem_id": "a", "description": "Print 2.", "all_test_cases": tests});
-    write(&place, "plain.jsonl", &row.to_string());
-    let none = json!([null, null, null]);
-    for (owner, flags, expected) in [
-        ("vllm", "--benchmark own:late", json!([1.0, -1, 0.0])),
-        (
-            "vllm",
-            "--benchmark own:late --api completions",
-            json!([1.0, -1, 0.0]),
-        ),
-        (
-            "vllm",
-            "--benchmark own:late --model-option top_k=20",
-            json!([1.0, 20, 0.0]),
-        ),
-        ("llamacpp", "--benchmark own:late", json!([null, 0, 0.0])),
-        ("vllm", "--benchmark own:late --temperature none", none.clone()),
-        ("vllm", "--method direct --problems plain.jsonl", none.clone()),
-        ("openai", "--benchmark own:late", none),
-    ] {
-        server.set_models_owned_by(owner, &["m"]);
-        run(&place, &server, flags);
-        assert_eq!(last_sampling(&server), expected, "{owner} {flags}");
-    }
-}
-
-#[test]
 fn server_that_lists_its_models_late_is_asked_again() {
     static SERVER: OnceLock<ModelServer> = OnceLock::new();
     let server = SERVER.get_or_init(|| {
@@ -76,7 +44,6 @@ fn server_that_lists_its_models_late_is_asked_again() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn prefilled_reply_is_judged_whole() {
     let place = place();
     // vLLM sends only the continuation, and llama.cpp repeats the prefill.
@@ -180,4 +147,39 @@ fn ignored_sampling_is_a_departure() {
         "`temperature` has no effect",
     );
     assert_eq!(departures(&place), ["temperature none 0.3", "top-p none 0.9"]);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn protocol_turns_off_the_defaults_of_known_servers() {
+        let place = place();
+        let server = ModelServer::start(|_| ScriptedResponse::text(RIGHT));
+        let tests = json!({"inputs": [""], "outputs": ["2"]});
+        let row = json!({"problem_id": "a", "description": "Print 2.", "all_test_cases": tests});
+        write(&place, "plain.jsonl", &row.to_string());
+        let none = json!([null, null, null]);
+        for (owner, flags, expected) in [
+            ("vllm", "--benchmark own:late", json!([1.0, -1, 0.0])),
+            (
+                "vllm",
+                "--benchmark own:late --api completions",
+                json!([1.0, -1, 0.0]),
+            ),
+            (
+                "vllm",
+                "--benchmark own:late --model-option top_k=20",
+                json!([1.0, 20, 0.0]),
+            ),
+            ("llamacpp", "--benchmark own:late", json!([null, 0, 0.0])),
+            ("vllm", "--benchmark own:late --temperature none", none.clone()),
+            ("vllm", "--method direct --problems plain.jsonl", none.clone()),
+            ("openai", "--benchmark own:late", none),
+        ] {
+            server.set_models_owned_by(owner, &["m"]);
+            run(&place, &server, flags);
+            assert_eq!(last_sampling(&server), expected, "{owner} {flags}");
+        }
+    }
 }

@@ -1,9 +1,9 @@
 //! Tests of problems that accept several answers: their statement rules, and the official score beside Pass@1.
 
+use roundhouse_tests::monitoring::viewed;
 use roundhouse_tests::workspace;
 
 use super::*;
-use crate::runs::conclusions::viewed;
 
 const LISTED: &str = "1594_A. Consecutive Sum Riddle";
 const DEFAULT: &str = "--benchmark code_contests --problems p.jsonl";
@@ -129,23 +129,6 @@ fn each_program_has_both_verdicts() {
 }
 
 #[test]
-fn official_score_needs_a_rule_and_no_other_checker() {
-    let place = place();
-    let server = server(OTHER_ANSWER);
-    write(&place, "c/unlisted.py", "raise SystemExit('it is too short')");
-
-    for (flags, passed) in [
-        ("--ids unlisted", 0),
-        ("--comparator code-contests", 0),
-        ("--checkers c", 1),
-    ] {
-        run(&place, &server, &format!("{DEFAULT} --method direct {flags}"));
-        assert_eq!(summary(&place)["passed"], passed, "{flags}");
-        assert_eq!(summary(&place)["suites"], Value::Null, "{flags}");
-    }
-}
-
-#[test]
 fn comparator_flag_is_kept_and_leaves_the_problem_faulty() {
     let place = place();
     run(
@@ -192,66 +175,6 @@ fn right_output_is_not_repaired() {
             &format!("{flags} --method self-repair --max-rounds 2"),
         );
         assert_eq!(server.calls_n(), calls, "{flags}");
-    }
-}
-
-#[test]
-fn official_score_says_why_it_is_not_comparable() {
-    for (flags, ending) in [
-        ("--method self-collaboration", "comparable with published scores"),
-        (
-            "--method self-repair",
-            "not comparable with published scores, because checkers or tolerances judged the public tests between rounds",
-        ),
-        (
-            "--method direct --tests public",
-            "not comparable with published scores, because only some of the tests were run",
-        ),
-        (
-            "--method direct --ignore-exit-status",
-            "not comparable with published scores, because the programs' exit statuses were ignored",
-        ),
-    ] {
-        let place = place_with_public_test();
-        let ran = run(&place, &server(OTHER_ANSWER), &format!("{DEFAULT} {flags}"));
-
-        let line = format!("  - Official judge: 0.00% (0/1), {ending}\n");
-        assert_contains(&ran.stdout, &line);
-        assert_contains(&file(&place, "REPORT.txt"), &line);
-
-        let table = format!("compare --table --cells official --lang en {}", run_dir(&place));
-        let outputs = [
-            run_coordinator(&place, 0, &table).stdout,
-            run_coordinator(&place, 0, &format!("{table} --format latex")).stdout,
-            export(&place, "every-eval-ever"),
-        ];
-        for output in outputs {
-            assert_eq!(output.contains(ending), ending.starts_with("not"), "{output}");
-        }
-    }
-}
-
-#[test]
-fn table_tells_the_two_scores_apart() {
-    let place = place();
-    let server = server(OTHER_ANSWER);
-    let note = "checkers or tolerances also accept right outputs that the official judge rejects";
-    let table =
-        |flags: &str| run_coordinator(&place, 0, &format!("compare --table --lang en {flags}")).stdout;
-
-    run(&place, &server, &format!("{DEFAULT} --method direct"));
-    let default = run_dir(&place);
-    assert_contains(&table(&default), note);
-    assert_contains(&table(&format!("{default} --format latex")), note);
-
-    for (flags, has_value) in [
-        (OFFICIAL, true),
-        (&format!("{DEFAULT} --comparator exact"), false),
-    ] {
-        run(&place, &server, &format!("{flags} --method direct"));
-        let both = table(&format!("{default} {} --cells official", run_dir(&place)));
-        assert_eq!(!both.contains("no value for official"), has_value, "{both}");
-        assert!(!both.contains(note), "{both}");
     }
 }
 
@@ -314,28 +237,6 @@ fn replay_judges_like_its_recording() {
 }
 
 #[test]
-fn comparison_says_that_only_one_run_had_checkers() {
-    let place = place();
-    let server = server(OTHER_ANSWER);
-    let directory_of = |flags: &str| {
-        run(&place, &server, &format!("{flags} --method direct"));
-        run_dir(&place)
-    };
-    let official = directory_of(OFFICIAL);
-    let compare = |other: String| run_coordinator(&place, 0, &format!("compare {official} {other}")).stdout;
-
-    assert_contains(
-        &compare(directory_of(DEFAULT)),
-        "not comparable: the runs judged 1 problem with different comparators or checkers",
-    );
-
-    for flags in [OFFICIAL, &format!("{DEFAULT} --ids unlisted")] {
-        let comparison = compare(directory_of(flags));
-        assert!(!comparison.contains("different comparators"), "{comparison}");
-    }
-}
-
-#[test]
 fn export_repeats_the_warning_of_the_variant() {
     let place = place();
     run_coordinator(&place, 0, "dataset export code_contests copy");
@@ -394,36 +295,6 @@ fn list_of_faulty_problems_changes_no_fingerprint() {
     assert_eq!(
         fingerprints["judged"]["sha256"],
         "14fc5aecf1bef0f3462434b57321b5d0c40fa671c5e391ce2588e776aa0fe976"
-    );
-}
-
-#[test]
-fn unlisted_problem_quotes_its_statement_unless_it_has_a_checker() {
-    let place = place();
-    let server = server(OTHER_ANSWER);
-    run(&place, &server, &format!("{DEFAULT} --method direct"));
-
-    let quote = "The statement says “If there are <several>, print any”, so several answers may be right";
-    let quotes = [1, 2, 3].map(|problem| show(&place, problem).contains(quote));
-    assert_eq!(quotes, [false, true, false]);
-
-    let key = run_dir(&place);
-    let addresses = [1, 2, 3].map(|problem| format!("/problem?run={key}&name=problem_00{problem}&lang=en"));
-    let escaped = quote.replace('<', "&lt;").replace('>', "&gt;");
-    let pages = viewed(&place, &addresses);
-    let quotes: Vec<bool> = pages.iter().map(|page| page.contains(&escaped)).collect();
-    assert_eq!(quotes, [false, true, false], "{}", pages[1]);
-
-    write(&place, "c/unlisted.py", "raise SystemExit('it is too short')");
-    run(
-        &place,
-        &server,
-        &format!("{DEFAULT} --method direct --checkers c"),
-    );
-    let shown = show(&place, 2);
-    assert!(
-        shown.contains("it is too short") && !shown.contains(quote),
-        "{shown}"
     );
 }
 
@@ -498,4 +369,139 @@ fn fleet_gives_both_scores() {
     assert_contains(&both.stdout, BOTH_SCORES);
     assert_contains(&file(&fleet.place, "REPORT.txt"), BOTH_SCORES);
     assert_eq!(server.calls_n(), 3);
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn official_score_needs_a_rule_and_no_other_checker() {
+        let place = place();
+        let server = server(OTHER_ANSWER);
+        write(&place, "c/unlisted.py", "raise SystemExit('it is too short')");
+
+        for (flags, passed) in [
+            ("--ids unlisted", 0),
+            ("--comparator code-contests", 0),
+            ("--checkers c", 1),
+        ] {
+            run(&place, &server, &format!("{DEFAULT} --method direct {flags}"));
+            assert_eq!(summary(&place)["passed"], passed, "{flags}");
+            assert_eq!(summary(&place)["suites"], Value::Null, "{flags}");
+        }
+    }
+
+    #[test]
+    fn official_score_says_why_it_is_not_comparable() {
+        for (flags, ending) in [
+            ("--method self-collaboration", "comparable with published scores"),
+            (
+                "--method self-repair",
+                "not comparable with published scores, because checkers or tolerances judged the public tests between rounds",
+            ),
+            (
+                "--method direct --tests public",
+                "not comparable with published scores, because only some of the tests were run",
+            ),
+            (
+                "--method direct --ignore-exit-status",
+                "not comparable with published scores, because the programs' exit statuses were ignored",
+            ),
+        ] {
+            let place = place_with_public_test();
+            let ran = run(&place, &server(OTHER_ANSWER), &format!("{DEFAULT} {flags}"));
+
+            let line = format!("  - Official judge: 0.00% (0/1), {ending}\n");
+            assert_contains(&ran.stdout, &line);
+            assert_contains(&file(&place, "REPORT.txt"), &line);
+
+            let table = format!("compare --table --cells official --lang en {}", run_dir(&place));
+            let outputs = [
+                run_coordinator(&place, 0, &table).stdout,
+                run_coordinator(&place, 0, &format!("{table} --format latex")).stdout,
+                export(&place, "every-eval-ever"),
+            ];
+            for output in outputs {
+                assert_eq!(output.contains(ending), ending.starts_with("not"), "{output}");
+            }
+        }
+    }
+
+    #[test]
+    fn table_tells_the_two_scores_apart() {
+        let place = place();
+        let server = server(OTHER_ANSWER);
+        let note = "checkers or tolerances also accept right outputs that the official judge rejects";
+        let table =
+            |flags: &str| run_coordinator(&place, 0, &format!("compare --table --lang en {flags}")).stdout;
+
+        run(&place, &server, &format!("{DEFAULT} --method direct"));
+        let default = run_dir(&place);
+        assert_contains(&table(&default), note);
+        assert_contains(&table(&format!("{default} --format latex")), note);
+
+        for (flags, has_value) in [
+            (OFFICIAL, true),
+            (&format!("{DEFAULT} --comparator exact"), false),
+        ] {
+            run(&place, &server, &format!("{flags} --method direct"));
+            let both = table(&format!("{default} {} --cells official", run_dir(&place)));
+            assert_eq!(!both.contains("no value for official"), has_value, "{both}");
+            assert!(!both.contains(note), "{both}");
+        }
+    }
+
+    #[test]
+    fn comparison_says_that_only_one_run_had_checkers() {
+        let place = place();
+        let server = server(OTHER_ANSWER);
+        let directory_of = |flags: &str| {
+            run(&place, &server, &format!("{flags} --method direct"));
+            run_dir(&place)
+        };
+        let official = directory_of(OFFICIAL);
+        let compare =
+            |other: String| run_coordinator(&place, 0, &format!("compare {official} {other}")).stdout;
+
+        assert_contains(
+            &compare(directory_of(DEFAULT)),
+            "not comparable: the runs judged 1 problem with different comparators or checkers",
+        );
+
+        for flags in [OFFICIAL, &format!("{DEFAULT} --ids unlisted")] {
+            let comparison = compare(directory_of(flags));
+            assert!(!comparison.contains("different comparators"), "{comparison}");
+        }
+    }
+
+    #[test]
+    fn unlisted_problem_quotes_its_statement_unless_it_has_a_checker() {
+        let place = place();
+        let server = server(OTHER_ANSWER);
+        run(&place, &server, &format!("{DEFAULT} --method direct"));
+
+        let quote = "The statement says “If there are <several>, print any”, so several answers may be right";
+        let quotes = [1, 2, 3].map(|problem| show(&place, problem).contains(quote));
+        assert_eq!(quotes, [false, true, false]);
+
+        let key = run_dir(&place);
+        let addresses =
+            [1, 2, 3].map(|problem| format!("/problem?run={key}&name=problem_00{problem}&lang=en"));
+        let escaped = quote.replace('<', "&lt;").replace('>', "&gt;");
+        let pages = viewed(&place, &addresses);
+        let quotes: Vec<bool> = pages.iter().map(|page| page.contains(&escaped)).collect();
+        assert_eq!(quotes, [false, true, false], "{}", pages[1]);
+
+        write(&place, "c/unlisted.py", "raise SystemExit('it is too short')");
+        run(
+            &place,
+            &server,
+            &format!("{DEFAULT} --method direct --checkers c"),
+        );
+        let shown = show(&place, 2);
+        assert!(
+            shown.contains("it is too short") && !shown.contains(quote),
+            "{shown}"
+        );
+    }
 }

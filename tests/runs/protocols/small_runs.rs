@@ -9,7 +9,6 @@ fn ids(place: &TestDir) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn subset_grows_without_redrawing() {
     let place = place();
     let row = |n| json!({"id": n, "text": "Print 2.", "code": "print(2)", "day": "2024-01-05", "in": "", "out": "2"});

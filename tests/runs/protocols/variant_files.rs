@@ -37,7 +37,6 @@ fn named_variant_reads_only_its_files_if_all_are_there() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn experiment_that_has_read_the_whole_directory_keeps_it() {
     let place = TestDir::new();
     let server = ModelServer::start(|_| ScriptedResponse::text(RIGHT));

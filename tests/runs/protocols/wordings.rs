@@ -157,29 +157,6 @@ fn wording_replaces_our_words_and_their_departure() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn each_kind_of_request_has_its_wording() {
-    let benchmark = WordedBenchmark::fetched();
-
-    benchmark.run(0, "--wording official --prefill");
-    let prefilled = format!("user: {}", OFFICIAL_PROMPT.replace("False", "True"));
-    assert_eq!(benchmark.last_messages(), [&prefilled, "assistant: Sure:"]);
-    assert_eq!(benchmark.wording_departure(), None);
-
-    benchmark.run(0, "--wording official --api completions");
-    let request = benchmark.server.requests().pop().unwrap();
-    assert_eq!(request.body["prompt"], "one\ntwo Return 2.\r\n");
-    assert_eq!(benchmark.wording_departure(), None);
-
-    benchmark.run(0, "--wording other --prefill");
-    let departure = benchmark.wording_departure().unwrap();
-    assert_eq!(departure, "wording other, Roundhouse's prefill original");
-
-    let unused = benchmark.run(0, "--wording official --method chain-of-thought");
-    assert_has(&unused.stderr, "`--wording` has no effect");
-}
-
-#[test]
 fn altered_statements_keep_their_departure() {
     let benchmark = WordedBenchmark::fetched();
     let altered = BENCHMARK.replace("fields = {", "fields = { altered = true,");
@@ -223,7 +200,6 @@ fn unusable_wording_stops_before_any_call() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn baseline_has_the_wording() {
     let benchmark = WordedBenchmark::fetched();
     let row = json!({"id": "a", "text": "Print 2.", "in": "", "out": "2"});
@@ -248,7 +224,6 @@ fn baseline_has_the_wording() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn resumed_run_and_workers_need_no_file() {
     let benchmark = WordedBenchmark::fetched();
 
@@ -294,7 +269,6 @@ fn resumed_run_and_workers_need_no_file() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn departure_names_the_words_that_a_replaced_prompt_keeps() {
     let benchmark = WordedBenchmark::new();
     write(&benchmark.place, "mine/coder.j2", "Mine: {{ statement }}");
@@ -352,7 +326,6 @@ fn method_gets_the_parts_of_a_problem() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn requests_equal_those_of_evalplus() {
     let what = "Python with the packages of tests/requirements-exports.txt";
     let Some(python) = Need::EXPORT_TOOLS.variable("ROUNDHOUSE_INSPECT", what) else {
@@ -394,5 +367,31 @@ fn requests_equal_those_of_evalplus() {
             let compared = ProcessOutput::of(compare.output().unwrap());
             assert_eq!(compared.stdout, "1 of 1 requests are equal\n", "{compared:#?}");
         }
+    }
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn each_kind_of_request_has_its_wording() {
+        let benchmark = WordedBenchmark::fetched();
+
+        benchmark.run(0, "--wording official --prefill");
+        let prefilled = format!("user: {}", OFFICIAL_PROMPT.replace("False", "True"));
+        assert_eq!(benchmark.last_messages(), [&prefilled, "assistant: Sure:"]);
+        assert_eq!(benchmark.wording_departure(), None);
+
+        benchmark.run(0, "--wording official --api completions");
+        let request = benchmark.server.requests().pop().unwrap();
+        assert_eq!(request.body["prompt"], "one\ntwo Return 2.\r\n");
+        assert_eq!(benchmark.wording_departure(), None);
+
+        benchmark.run(0, "--wording other --prefill");
+        let departure = benchmark.wording_departure().unwrap();
+        assert_eq!(departure, "wording other, Roundhouse's prefill original");
+
+        let unused = benchmark.run(0, "--wording official --method chain-of-thought");
+        assert_has(&unused.stderr, "`--wording` has no effect");
     }
 }

@@ -55,7 +55,6 @@ fn answer_that_uses_up_the_longer_limit_counts_also_in_a_replay() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn reasoning_still_gets_its_limit_after_a_long_answer() {
     let lab = Lab::new(|request| {
         if request.prompt().contains("2. Double") {
@@ -69,7 +68,6 @@ fn reasoning_still_gets_its_limit_after_a_long_answer() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn given_limits_and_methods_with_their_own_repeat_are_unchanged() {
     let expected_limits: [(&str, &[u64]); 3] = [
         ("--method direct --max-tokens 4096", &[LOW]),
@@ -84,7 +82,6 @@ fn given_limits_and_methods_with_their_own_repeat_are_unchanged() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn submitted_run_resumes_at_the_longer_limit() {
     let server = ModelServer::start(explain);
     let mut fleet = Fleet::start();

@@ -100,16 +100,6 @@ fn gemini(request: &Request) -> ScriptedResponse {
     })
 }
 
-#[test]
-fn reasoning_that_only_the_total_counts_gets_room() {
-    Bench::in_both_places(gemini, |bench| {
-        assert_has(&bench.measure("--method direct"), "(3/3)");
-        assert_eq!(limits_sent(&bench.server), [LOW, HIGH, HIGH, HIGH]);
-
-        assert_has(&bench.measure(COMPARISON), "both sides get up to 131,072 tokens");
-    });
-}
-
 /// Only `max_completion_tokens` bounds its reasoning.
 fn dashscope(request: &Request) -> ScriptedResponse {
     let thought = if request.is_check() { 50 } else { 20_000 };
@@ -134,40 +124,11 @@ fn exceeded_limit_is_enforced_and_is_a_caveat() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn enforced_default_limit_is_raised_for_reasoning() {
     Bench::in_both_places(dashscope, |bench| {
         assert_has(&bench.measure("--method mine.py:solve"), "(3/3)");
         assert_eq!(bench.second_limits(), [None, Some(LOW), Some(HIGH), Some(HIGH)]);
     });
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn comparison_never_changes_its_requests() {
-    Bench::in_both_places(dashscope, |bench| {
-        // What a worker has learnt from another run must not reach the comparison either.
-        bench.measure("--method direct --max-tokens 8000 --limit 2");
-
-        let output = bench.measure(&format!("{COMPARISON} --max-tokens 8192"));
-        assert_has(&output, EXCEEDED);
-        assert_eq!(bench.second_limits(), [None, Some(8_000), None, None, None]);
-    });
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn baseline_reserves_by_the_answers_of_its_method() {
-    let comparison =
-        "--limit 1 --method mine.py:solve --against-sampling --baseline-samples 8 --max-tokens 2000";
-
-    // With `--staged`, the method's run has ended before the baseline's begins.
-    for flags in ["", "--staged"] {
-        Bench::with_slots(8, dashscope, |bench| {
-            bench.command(&format!("{comparison} --budget-tokens 70000 {flags}"));
-            assert_eq!(limits_sent(&bench.server).len(), 4, "{flags}");
-        });
-    }
 }
 
 #[test]
@@ -179,7 +140,6 @@ fn first_calls_keep_to_a_budget_although_their_limit_is_ignored() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn refused_second_limit_is_left_out() {
     let gateway = |request: &Request| {
         if request.body["max_completion_tokens"].is_u64() {
@@ -253,7 +213,6 @@ fn limit_fields(server: &ModelServer) -> Vec<&'static str> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn highest_limit_for_the_text_does_not_cut_the_reasoning() {
     let model = |request: &Request| {
         if request.body["max_tokens"].as_u64() > Some(8_192) {
@@ -336,46 +295,84 @@ fn claude_in_chat(request: &Request) -> ScriptedResponse {
     }
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn puzzle_reveals_reasoning_that_a_greeting_does_not() {
-    let with_parser = |request: &Request| match request.prompt() {
-        "Hi" => ScriptedResponse::text("Hello!"),
-        _ => think(request),
-    };
+mod sweeps {
+    use super::*;
 
-    for model in [with_parser, claude_in_chat] {
-        Bench::in_both_places(model, |bench| {
+    #[test]
+    fn reasoning_that_only_the_total_counts_gets_room() {
+        Bench::in_both_places(gemini, |bench| {
+            assert_has(&bench.measure("--method direct"), "(3/3)");
+            assert_eq!(limits_sent(&bench.server), [LOW, HIGH, HIGH, HIGH]);
+
             assert_has(&bench.measure(COMPARISON), "both sides get up to 131,072 tokens");
-            bench.measure(COMPARISON);
-
-            assert_eq!(limits_sent(&bench.server), [HIGH; 3]);
-            let puzzles = bench.server.requests().into_iter().filter(Request::is_puzzle);
-            assert_eq!(puzzles.count(), 1);
         });
     }
-}
 
-#[test]
-#[ignore = "slow tier"]
-fn comparison_remembers_its_check_by_all_its_models() {
-    let model = |request: &Request| match request.model() {
-        "thinker" => think(request),
-        _ => ScriptedResponse::text(RIGHT),
-    };
-    let plain = "--limit 1 --method analyst-coder --against-sampling --baseline-samples 2 --name study";
-    let with_thinker = format!("{plain} --model-for analyst=thinker");
+    #[test]
+    fn comparison_never_changes_its_requests() {
+        Bench::in_both_places(dashscope, |bench| {
+            // What a worker has learnt from another run must not reach the comparison either.
+            bench.measure("--method direct --max-tokens 8000 --limit 2");
 
-    Bench::in_both_places(model, |bench| {
-        bench.measure(plain);
-        assert_has(&bench.measure(&with_thinker), "`thinker` reasons");
-        let limits = [[FORMER; 4], [HIGH; 4]].concat();
-        assert_eq!(limits_sent(&bench.server), limits);
+            let output = bench.measure(&format!("{COMPARISON} --max-tokens 8192"));
+            assert_has(&output, EXCEEDED);
+            assert_eq!(bench.second_limits(), [None, Some(8_000), None, None, None]);
+        });
+    }
 
-        // Each comparison finds its own limit again, although the baselines have the same model.
-        let call_count = bench.server.calls_n();
-        bench.measure(plain);
-        bench.measure(&with_thinker);
-        assert_eq!(bench.server.calls_n(), call_count);
-    });
+    #[test]
+    fn baseline_reserves_by_the_answers_of_its_method() {
+        let comparison =
+            "--limit 1 --method mine.py:solve --against-sampling --baseline-samples 8 --max-tokens 2000";
+
+        // With `--staged`, the method's run has ended before the baseline's begins.
+        for flags in ["", "--staged"] {
+            Bench::with_slots(8, dashscope, |bench| {
+                bench.command(&format!("{comparison} --budget-tokens 70000 {flags}"));
+                assert_eq!(limits_sent(&bench.server).len(), 4, "{flags}");
+            });
+        }
+    }
+
+    #[test]
+    fn puzzle_reveals_reasoning_that_a_greeting_does_not() {
+        let with_parser = |request: &Request| match request.prompt() {
+            "Hi" => ScriptedResponse::text("Hello!"),
+            _ => think(request),
+        };
+
+        for model in [with_parser, claude_in_chat] {
+            Bench::in_both_places(model, |bench| {
+                assert_has(&bench.measure(COMPARISON), "both sides get up to 131,072 tokens");
+                bench.measure(COMPARISON);
+
+                assert_eq!(limits_sent(&bench.server), [HIGH; 3]);
+                let puzzles = bench.server.requests().into_iter().filter(Request::is_puzzle);
+                assert_eq!(puzzles.count(), 1);
+            });
+        }
+    }
+
+    #[test]
+    fn comparison_remembers_its_check_by_all_its_models() {
+        let model = |request: &Request| match request.model() {
+            "thinker" => think(request),
+            _ => ScriptedResponse::text(RIGHT),
+        };
+        let plain = "--limit 1 --method analyst-coder --against-sampling --baseline-samples 2 --name study";
+        let with_thinker = format!("{plain} --model-for analyst=thinker");
+
+        Bench::in_both_places(model, |bench| {
+            bench.measure(plain);
+            assert_has(&bench.measure(&with_thinker), "`thinker` reasons");
+            let limits = [[FORMER; 4], [HIGH; 4]].concat();
+            assert_eq!(limits_sent(&bench.server), limits);
+
+            // Each comparison finds its own limit again, although the baselines have the same model.
+            let call_count = bench.server.calls_n();
+            bench.measure(plain);
+            bench.measure(&with_thinker);
+            assert_eq!(bench.server.calls_n(), call_count);
+        });
+    }
 }

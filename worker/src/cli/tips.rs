@@ -57,14 +57,25 @@ const EDITS_MAX: usize = 2;
 /// The length of the shortest abbreviation, in bytes.
 const ABBREVIATION_BYTES_MIN: usize = 3;
 
-/// Parses the program's arguments, or exits with the error or the help. `is_benchmark` tells whether a stray word is a
-/// value for `--benchmark`.
+/// Parses the program's arguments, or exits with the error or the help.
 pub fn matches_or_exit(program: &mut Command, is_benchmark: fn(&str) -> bool) -> ArgMatches {
     let words: Vec<OsString> = std::env::args_os().collect();
-    let parsed = program.try_get_matches_from_mut(&words);
-    parsed.unwrap_or_else(|mut error| {
-        correct_tip(&mut error, program, &words, is_benchmark);
-        error.exit()
+    matches(program, &words, is_benchmark).unwrap_or_else(|error| error.exit())
+}
+
+/// Parses a command line. `is_benchmark` tells whether a stray word is a value for `--benchmark`.
+///
+/// # Errors
+/// Returns the usage error with our tips, or the help if the words ask for it.
+pub fn matches(
+    program: &mut Command,
+    words: &[OsString],
+    is_benchmark: fn(&str) -> bool,
+) -> Result<ArgMatches, clap::Error> {
+    let parsed = program.try_get_matches_from_mut(words);
+    parsed.map_err(|mut error| {
+        correct_tip(&mut error, program, words, is_benchmark);
+        error
     })
 }
 

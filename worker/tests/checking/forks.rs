@@ -210,7 +210,6 @@ sys.exit(output + ' is not the treasure' if expected == 'treasure' else 0)
 }
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn forked_checker_keeps_its_time_and_memory_limits() {
     let Some(pool) = isolated_pool(&[]) else { return };
     let checker = "

@@ -11,7 +11,7 @@ use roundhouse_judge::{CancellationHandle, LoadedEvaluation, SandboxPool};
 use roundhouse_proto::work::Priority;
 use roundhouse_proto::{
     Case, CaseRules, Comparator, Digest, EvaluateWork, EvaluationReport, Execution, Isolation, Language,
-    Limits, Payload, StartMode, TaskType, TestSet, Tier, Verdict,
+    Limits, Payload, StartMode, TaskType, TestSet, Tier,
 };
 use roundhouse_tests::host;
 
@@ -125,17 +125,6 @@ pub(crate) async fn judge_all(
 /// Returns a report's verdicts as short codes.
 pub(crate) fn verdicts(report: &EvaluationReport) -> Vec<&'static str> {
     report.cases.iter().map(|case| case.verdict.into()).collect()
-}
-
-/// Returns the index and verdict of the first case that did not pass.
-pub(crate) fn first_failure(report: &EvaluationReport) -> Option<(usize, Verdict)> {
-    let failed = |(_, verdict): &(usize, Verdict)| *verdict != Verdict::Accepted;
-    report
-        .cases
-        .iter()
-        .map(|case| case.verdict)
-        .enumerate()
-        .find(failed)
 }
 
 pub(crate) const MODES: [StartMode; 3] = [StartMode::Fast, StartMode::Natural, StartMode::Fresh];

@@ -90,7 +90,6 @@ impl Drop for CpuBurner {
 }
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn verdicts_are_stable_under_load() {
     let set = set();
     let alone = all(&pool(1), &set, 1, 1).await;

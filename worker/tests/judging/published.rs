@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use roundhouse_judge::SandboxPool;
-use roundhouse_proto::{CaseRules, EvaluateWork, Limits, StartMode, TestSet, Verdict};
+use roundhouse_proto::{CaseRules, EvaluateWork, EvaluationReport, Limits, StartMode, TestSet, Verdict};
 use roundhouse_tests::sweep::sample_or_whole;
 use serde_json::Value;
 
-use crate::judging::fixture::{MODES, evaluation, first_failure, judge_all, pool, tests, work};
+use crate::judging::fixture::{MODES, evaluation, judge_all, pool, tests, work};
 
 /// The number of programs judged concurrently, chosen so that the queue is never empty.
 const AT_A_TIME: usize = 8;
@@ -160,7 +160,6 @@ async fn assert_reproduced(pool: &SandboxPool, programs: &[&PublishedProgram], s
 }
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn published_code_contests_verdicts_are_reproduced() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;
@@ -171,7 +170,6 @@ async fn published_code_contests_verdicts_are_reproduced() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn published_apps_verdicts_are_reproduced() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;
@@ -182,7 +180,6 @@ async fn published_apps_verdicts_are_reproduced() {
 }
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn accepted_human_written_programs_pass() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;
@@ -227,4 +224,15 @@ async fn accepted_human_written_programs_pass() {
             .collect();
         assert!(rejected.is_empty(), "`{start}`: {rejected:?}");
     }
+}
+
+/// Returns the index and verdict of the first case that did not pass.
+pub(crate) fn first_failure(report: &EvaluationReport) -> Option<(usize, Verdict)> {
+    let failed = |(_, verdict): &(usize, Verdict)| *verdict != Verdict::Accepted;
+    report
+        .cases
+        .iter()
+        .map(|case| case.verdict)
+        .enumerate()
+        .find(failed)
 }

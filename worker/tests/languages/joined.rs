@@ -67,7 +67,6 @@ async fn assert_corpus(name: &str) {
 macro_rules! corpus_tests {
     ($($test:ident: $language:literal,)*) => {$(
         #[tokio::test]
-        #[ignore = "slow tier"]
         async fn $test() {
             assert_corpus($language).await;
         }

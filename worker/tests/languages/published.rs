@@ -8,7 +8,8 @@ use roundhouse_tests::sweep::sample_or_whole;
 use serde_json::Value;
 
 use super::pool_of;
-use crate::judging::fixture::{evaluation, first_failure, judge_all, tests, work};
+use crate::judging::fixture::{evaluation, judge_all, tests, work};
+use crate::judging::published::first_failure;
 
 /// Each entry has a prefix of the problem's name, a correct program, and a text substitution that makes the program
 /// incorrect.
@@ -46,7 +47,6 @@ const PROGRAMS: [(&str, &str, [&str; 2]); 5] = [
 ];
 
 #[tokio::test]
-#[ignore = "slow tier"]
 async fn hidden_tests_catch_wrong_cpp_programs() {
     let Some(shared) = roundhouse_tests::shared() else {
         return;

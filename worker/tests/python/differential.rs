@@ -60,7 +60,6 @@ impl ForkedRunner {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn all_start_modes_behave_alike() {
     let samples = Fixture::of(None).runnable(sampled(1));
     let next = AtomicUsize::new(0);

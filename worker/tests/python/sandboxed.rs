@@ -25,13 +25,11 @@ const LIMITS: RunLimits = RunLimits {
 };
 
 #[test]
-#[ignore = "slow tier"]
 fn sandboxed_start_modes_behave_alike() {
     assert_alike(None, sampled(0));
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn start_modes_of_newest_python_behave_alike() {
     if let Some(python) = newest::python() {
         // The gate installs no packages for this interpreter.

@@ -33,7 +33,6 @@ fn written(server: &mut Server, input: &[u8]) -> String {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn each_run_gets_different_random_numbers() {
     let fixture = Fixture::of(None);
     let mut programs = vec!["import random\nprint(random.random())\n"];

@@ -275,7 +275,6 @@ fn refusals_are_all_counted_and_sparingly_logged() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn sandbox_fusion_package_sends_and_fetches_files() {
     let interpreter = std::env::var_os("ROUNDHOUSE_TEST_PYTHON").unwrap_or_else(|| "python3".into());
     let has_package = host::succeeds([

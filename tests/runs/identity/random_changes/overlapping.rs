@@ -123,40 +123,43 @@ impl Lab {
     }
 }
 
-#[test]
-#[ignore = "slow tier"]
-fn overlapping_runs_equal_sequential_ones() {
-    for seed in seeds() {
-        let mut rng = SeededRng::new(seed);
-        let mut setup = Setup::new(seed);
-        let lab = Lab::new();
+mod sweeps {
+    use super::*;
 
-        for step in 0..sample_or_whole(3, 9) {
-            setup.change(&mut rng);
-            println!("seed {seed}, step {step}: {setup:?}");
-            let first_call = lab.model.paid_count();
+    #[test]
+    fn overlapping_runs_equal_sequential_ones() {
+        for seed in seeds() {
+            let mut rng = SeededRng::new(seed);
+            let mut setup = Setup::new(seed);
+            let lab = Lab::new();
 
-            if step % 3 != 1 {
-                // Each run needs a new sample for its slow call, and another one that can finish.
-                setup.revisions[0] = 1_000 + 2 * step;
-                setup.limit = setup.limit.max(2);
+            for step in 0..sample_or_whole(3, 9) {
+                setup.change(&mut rng);
+                println!("seed {seed}, step {step}: {setup:?}");
+                let first_call = lab.model.paid_count();
 
-                let earlier_runs = lab.run_names();
-                let child = lab.open_all_runs(&setup);
-                if step % 3 == 0 {
-                    lab.kill(child, first_call);
-                } else {
-                    lab.press_ctrl_c(child);
+                if step % 3 != 1 {
+                    // Each run needs a new sample for its slow call, and another one that can finish.
+                    setup.revisions[0] = 1_000 + 2 * step;
+                    setup.limit = setup.limit.max(2);
+
+                    let earlier_runs = lab.run_names();
+                    let child = lab.open_all_runs(&setup);
+                    if step % 3 == 0 {
+                        lab.kill(child, first_call);
+                    } else {
+                        lab.press_ctrl_c(child);
+                    }
+
+                    let mut new_runs = lab.run_names();
+                    new_runs.retain(|name| !earlier_runs.contains(name) && !name.starts_with('.'));
+                    lab.resume_alone(&rng.pick(&new_runs).unwrap());
                 }
 
-                let mut new_runs = lab.run_names();
-                new_runs.retain(|name| !earlier_runs.contains(name) && !name.starts_with('.'));
-                lab.resume_alone(&rng.pick(&new_runs).unwrap());
+                let results = lab.finish(&setup, WORKERS);
+                assert_eq!(results, Lab::new().finish(&setup, "--sequential"));
+                lab.model.check_bill(first_call, &results);
             }
-
-            let results = lab.finish(&setup, WORKERS);
-            assert_eq!(results, Lab::new().finish(&setup, "--sequential"));
-            lab.model.check_bill(first_call, &results);
         }
     }
 }

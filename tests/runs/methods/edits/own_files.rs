@@ -16,36 +16,6 @@ const MEMORIES: &str = "import sqlite3\n\
     print(ask('my plan'))";
 
 #[test]
-#[ignore = "slow tier"]
-fn shared_and_earlier_files_are_named() {
-    let project = Project::new(MEMORIES);
-    let names = json!(["lines.jsonl", "rows.db", "whole.json"]);
-    let list = "`lines.jsonl`, `rows.db`, `whole.json`";
-
-    project
-        .repeat("--limit 2")
-        .says(&format!("may not be independent: {list}"));
-    let faults = &project.summary(0)["method_faults"];
-    assert_eq!(
-        [&faults["shared_files"], &faults["earlier_files"]],
-        [&names, &Value::Null]
-    );
-
-    project
-        .repeat("--name other --dry-run")
-        .says(&format!("both read and wrote {list}"));
-    project
-        .repeat("--name other")
-        .says(&format!("are not counted: {list}"));
-
-    project
-        .repeat("--limit 2")
-        .pays(&[])
-        .says("nothing to do")
-        .says(&format!("also reads {list}"));
-}
-
-#[test]
 fn run_with_unknown_files_is_named() {
     let project = Project::new(MEMORIES);
     project.write("baseline_outputs/damaged/.state/method-path", "mine.py");
@@ -61,36 +31,6 @@ fn appended_file_counts_if_the_method_seeks() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn reused_sample_does_not_make_a_file_new() {
-    let project = Project::new(MEMORIES);
-    project.repeat("");
-    project
-        .repeat("--limit 2")
-        .says("reuses 1 of 2")
-        .says("are not counted: `lines.jsonl`");
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn file_that_a_later_run_writes_makes_no_version() {
-    let project = Project::new(
-        "if 'second' in problem['statement']: open('kept.txt', 'a').write(' more')\n\
-         print(ask(open('kept.txt').read()))",
-    );
-    project.write("kept.txt", "my plan");
-    project.repeat("");
-    project.repeat("--name other --limit 2");
-
-    // An older release did not write these.
-    for run in fs::read_dir(project.place.path().join("baseline_outputs/other")).unwrap() {
-        fs::remove_file(run.unwrap().path().join(".state/method-files.json")).unwrap();
-    }
-    project.repeat("").pays(&[]).says("also reads `kept.txt`");
-}
-
-#[test]
-#[ignore = "slow tier"]
 fn logs_scratch_files_and_downloads_never_count() {
     let project = Project::new("");
     project.write(
@@ -117,5 +57,65 @@ fn logs_scratch_files_and_downloads_never_count() {
     }
     for run in 0..2 {
         assert_eq!(project.summary(run)["method_faults"], Value::Null);
+    }
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn shared_and_earlier_files_are_named() {
+        let project = Project::new(MEMORIES);
+        let names = json!(["lines.jsonl", "rows.db", "whole.json"]);
+        let list = "`lines.jsonl`, `rows.db`, `whole.json`";
+
+        project
+            .repeat("--limit 2")
+            .says(&format!("may not be independent: {list}"));
+        let faults = &project.summary(0)["method_faults"];
+        assert_eq!(
+            [&faults["shared_files"], &faults["earlier_files"]],
+            [&names, &Value::Null]
+        );
+
+        project
+            .repeat("--name other --dry-run")
+            .says(&format!("both read and wrote {list}"));
+        project
+            .repeat("--name other")
+            .says(&format!("are not counted: {list}"));
+
+        project
+            .repeat("--limit 2")
+            .pays(&[])
+            .says("nothing to do")
+            .says(&format!("also reads {list}"));
+    }
+
+    #[test]
+    fn reused_sample_does_not_make_a_file_new() {
+        let project = Project::new(MEMORIES);
+        project.repeat("");
+        project
+            .repeat("--limit 2")
+            .says("reuses 1 of 2")
+            .says("are not counted: `lines.jsonl`");
+    }
+
+    #[test]
+    fn file_that_a_later_run_writes_makes_no_version() {
+        let project = Project::new(
+            "if 'second' in problem['statement']: open('kept.txt', 'a').write(' more')\n\
+             print(ask(open('kept.txt').read()))",
+        );
+        project.write("kept.txt", "my plan");
+        project.repeat("");
+        project.repeat("--name other --limit 2");
+
+        // An older release did not write these.
+        for run in fs::read_dir(project.place.path().join("baseline_outputs/other")).unwrap() {
+            fs::remove_file(run.unwrap().path().join(".state/method-files.json")).unwrap();
+        }
+        project.repeat("").pays(&[]).says("also reads `kept.txt`");
     }
 }

@@ -17,34 +17,6 @@ fn omissions(run: &Path) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn restored_version_finds_its_run() {
-    let project = Project::new("");
-    let function = "import steps\ndef solve(problem): return problem.ask(open('prompts/hint.j2').read())";
-    let flags = "--method src/mine.py:solve";
-    for prompt in ["my careful", "my hurried"] {
-        project.write("src/mine.py", function);
-        project.write("src/steps.py", &format!("# {prompt}"));
-        project.write("prompts/hint.j2", prompt);
-        project.repeat(flags).pays(&[prompt]);
-    }
-
-    project.write("src/mine.py", "lost");
-    let copy = project.runs_of("mine")[0].join("method_source/.");
-    assert!(host::succeeds([
-        "cp",
-        "-r",
-        copy.to_str().unwrap(),
-        project.place.path().to_str().unwrap()
-    ]));
-
-    project.repeat(flags).pays(&[]).says("nothing to do");
-    project
-        .repeat(&format!("{flags} --name fresh"))
-        .pays(&["my careful"]);
-}
-
-#[test]
 fn repeat_completes_the_files_of_a_killed_run() {
     let project = Project::new("from wording import HINT\nopen('log', 'w').write('a')\nprint(ask(HINT))");
     project.repeat("");
@@ -195,26 +167,6 @@ fn settings_are_copied_unless_they_may_hold_a_secret() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn copy_stays_within_its_limits() {
-    let project = Project::new(READS_ALL);
-    let names: Vec<String> = (10..27).map(|number| format!("shot{number}.txt")).collect();
-    for (index, name) in names.iter().enumerate() {
-        project.write(name, &"a".repeat((1 << 20) + usize::from(index == 0)));
-    }
-    project.write("list.md", &names.join(" "));
-    project.repeat("");
-
-    assert_eq!(
-        omissions(&project.runs_of("mine")[0]),
-        [
-            "shot10.txt: it is larger than 1 MiB",
-            "shot26.txt: the copy would be larger than 16 MiB"
-        ]
-    );
-}
-
-#[test]
 fn file_is_copied_before_the_run_ends() {
     let project = Project::new(
         "from wording import HINT\n\
@@ -225,4 +177,54 @@ fn file_is_copied_before_the_run_ends() {
 
     let copy = project.runs_of("mine")[0].join("method_source/wording.py");
     assert_eq!(fs::read_to_string(copy).unwrap(), "HINT = 'my hurried'");
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn restored_version_finds_its_run() {
+        let project = Project::new("");
+        let function = "import steps\ndef solve(problem): return problem.ask(open('prompts/hint.j2').read())";
+        let flags = "--method src/mine.py:solve";
+        for prompt in ["my careful", "my hurried"] {
+            project.write("src/mine.py", function);
+            project.write("src/steps.py", &format!("# {prompt}"));
+            project.write("prompts/hint.j2", prompt);
+            project.repeat(flags).pays(&[prompt]);
+        }
+
+        project.write("src/mine.py", "lost");
+        let copy = project.runs_of("mine")[0].join("method_source/.");
+        assert!(host::succeeds([
+            "cp",
+            "-r",
+            copy.to_str().unwrap(),
+            project.place.path().to_str().unwrap()
+        ]));
+
+        project.repeat(flags).pays(&[]).says("nothing to do");
+        project
+            .repeat(&format!("{flags} --name fresh"))
+            .pays(&["my careful"]);
+    }
+
+    #[test]
+    fn copy_stays_within_its_limits() {
+        let project = Project::new(READS_ALL);
+        let names: Vec<String> = (10..27).map(|number| format!("shot{number}.txt")).collect();
+        for (index, name) in names.iter().enumerate() {
+            project.write(name, &"a".repeat((1 << 20) + usize::from(index == 0)));
+        }
+        project.write("list.md", &names.join(" "));
+        project.repeat("");
+
+        assert_eq!(
+            omissions(&project.runs_of("mine")[0]),
+            [
+                "shot10.txt: it is larger than 1 MiB",
+                "shot26.txt: the copy would be larger than 16 MiB"
+            ]
+        );
+    }
 }

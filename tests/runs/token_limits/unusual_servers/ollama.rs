@@ -56,67 +56,6 @@ fn outgrown_answer_waits_for_a_larger_context() {
 }
 
 #[test]
-#[ignore = "slow tier"]
-fn method_never_sees_an_outgrown_answer_that_would_pass() {
-    let flags = "--method mine.py:solve --max-tokens 12000";
-
-    Bench::in_both_places(ollama, |bench| {
-        set_context(&bench.server, SMALL);
-        let paused = output_of(bench.command(flags), 3);
-        let still_paused = output_of(bench.continue_after(&paused, flags), 3);
-        assert_has(&still_paused, PAUSED);
-        assert_eq!(limits_sent(&bench.server).len(), 2);
-
-        set_context(&bench.server, LARGE);
-        assert_has(&output_of(bench.continue_after(&paused, flags), 0), "(3/3)");
-        assert_eq!(limits_sent(&bench.server).len(), 4);
-    });
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn cached_outgrown_answer_is_replaced_only_in_a_larger_context() {
-    let flags = "--method direct --max-tokens 12000 --answers answers";
-    let lab = Lab::new(ollama);
-
-    set_context(&lab.server, SMALL);
-    lab.run(flags, 3);
-    assert_has(&lab.run(flags, 3), PAUSED);
-    assert_eq!(limits_sent(&lab.server).len(), 2);
-
-    set_context(&lab.server, LARGE);
-    assert_has(&lab.run(&format!("{flags} --record replies.jsonl"), 0), "(3/3)");
-    assert_has(&lab.run(flags, 0), "(3/3)");
-    assert_eq!(limits_sent(&lab.server).len(), 4);
-
-    let replay = "coordinator run --lang en --problems p.jsonl --model recorded:replies.jsonl";
-    assert_has(&output_of(lab.place.shell(replay), 0), "(3/3)");
-}
-
-#[test]
-#[ignore = "slow tier"]
-fn comparison_charges_outgrown_answers_to_neither_side() {
-    let flags =
-        "--ids problem_002 --method mine.py:solve --against-sampling --baseline-samples 2 --max-tokens 12000";
-    let cost_line = |output: &str| {
-        let line = output.lines().find(|line| line.contains("mine.py:solve scores"));
-        line.expect(output).to_owned()
-    };
-
-    let undisturbed = Lab::new(ollama);
-    set_context(&undisturbed.server, LARGE);
-    let expected = cost_line(&undisturbed.run(flags, 0));
-
-    Bench::in_both_places(ollama, |bench| {
-        set_context(&bench.server, SMALL);
-        assert_has(&output_of(bench.command(flags), 3), PAUSED);
-
-        set_context(&bench.server, LARGE);
-        assert_eq!(cost_line(&bench.measure(flags)), expected);
-    });
-}
-
-#[test]
 fn loop_in_a_generous_context_is_the_models_failure() {
     let lab =
         Lab::new(|_| from_ollama(Reply::text("```python\nprint(0)\n```").with_reasoning_tokens(THOUGHT)));
@@ -129,7 +68,6 @@ fn loop_in_a_generous_context_is_the_models_failure() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn long_thought_in_a_generous_context_has_no_verdict() {
     let lab = Lab::new(|_| {
         let steps: Vec<String> = (0..15_000).map(|step| format!("Step {step}.")).collect();
@@ -146,7 +84,6 @@ fn long_thought_in_a_generous_context_has_no_verdict() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn ollama_is_recognised_without_its_fingerprint() {
     for api in ["responses", "messages"] {
         let lab = Lab::new(ollama);
@@ -154,5 +91,66 @@ fn ollama_is_recognised_without_its_fingerprint() {
 
         let flags = format!("--api {api} --api-key-file key --method direct --max-tokens 12000");
         assert_has(&lab.run(&flags, 3), PAUSED);
+    }
+}
+
+mod sweeps {
+    use super::*;
+
+    #[test]
+    fn method_never_sees_an_outgrown_answer_that_would_pass() {
+        let flags = "--method mine.py:solve --max-tokens 12000";
+
+        Bench::in_both_places(ollama, |bench| {
+            set_context(&bench.server, SMALL);
+            let paused = output_of(bench.command(flags), 3);
+            let still_paused = output_of(bench.continue_after(&paused, flags), 3);
+            assert_has(&still_paused, PAUSED);
+            assert_eq!(limits_sent(&bench.server).len(), 2);
+
+            set_context(&bench.server, LARGE);
+            assert_has(&output_of(bench.continue_after(&paused, flags), 0), "(3/3)");
+            assert_eq!(limits_sent(&bench.server).len(), 4);
+        });
+    }
+
+    #[test]
+    fn cached_outgrown_answer_is_replaced_only_in_a_larger_context() {
+        let flags = "--method direct --max-tokens 12000 --answers answers";
+        let lab = Lab::new(ollama);
+
+        set_context(&lab.server, SMALL);
+        lab.run(flags, 3);
+        assert_has(&lab.run(flags, 3), PAUSED);
+        assert_eq!(limits_sent(&lab.server).len(), 2);
+
+        set_context(&lab.server, LARGE);
+        assert_has(&lab.run(&format!("{flags} --record replies.jsonl"), 0), "(3/3)");
+        assert_has(&lab.run(flags, 0), "(3/3)");
+        assert_eq!(limits_sent(&lab.server).len(), 4);
+
+        let replay = "coordinator run --lang en --problems p.jsonl --model recorded:replies.jsonl";
+        assert_has(&output_of(lab.place.shell(replay), 0), "(3/3)");
+    }
+
+    #[test]
+    fn comparison_charges_outgrown_answers_to_neither_side() {
+        let flags = "--ids problem_002 --method mine.py:solve --against-sampling --baseline-samples 2 --max-tokens 12000";
+        let cost_line = |output: &str| {
+            let line = output.lines().find(|line| line.contains("mine.py:solve scores"));
+            line.expect(output).to_owned()
+        };
+
+        let undisturbed = Lab::new(ollama);
+        set_context(&undisturbed.server, LARGE);
+        let expected = cost_line(&undisturbed.run(flags, 0));
+
+        Bench::in_both_places(ollama, |bench| {
+            set_context(&bench.server, SMALL);
+            assert_has(&output_of(bench.command(flags), 3), PAUSED);
+
+            set_context(&bench.server, LARGE);
+            assert_eq!(cost_line(&bench.measure(flags)), expected);
+        });
     }
 }

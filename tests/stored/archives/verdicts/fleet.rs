@@ -40,7 +40,6 @@ const COMPLETED_RUNS: [(&str, &str); 11] = [
 ];
 
 #[test]
-#[ignore = "slow tier"]
 fn fleet_finishes_its_runs() {
     let Some(archive) = unpack() else { return };
     let _model = start_server(&archive, Port::Fleet);

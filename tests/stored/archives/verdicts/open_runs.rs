@@ -18,7 +18,6 @@ use crate::stored::archives::stopped_runs::{first_run, summary};
 use crate::stored::archives::unpacked::{UnpackedArchive, scores};
 
 #[test]
-#[ignore = "slow tier"]
 fn runs_with_timeouts_keep_their_verdicts() {
     let Some(archive) = unpack() else { return };
     let _model = start_server(&archive, Port::RunsWithTimeouts);
@@ -31,7 +30,6 @@ fn runs_with_timeouts_keep_their_verdicts() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn killed_runs_keep_their_rules() {
     let Some(archive) = unpack() else { return };
     let _model = start_server(&archive, Port::KilledRuns);
@@ -44,7 +42,6 @@ fn killed_runs_keep_their_rules() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn stopped_runs_can_be_finished() {
     let Some(archive) = unpack() else { return };
     let _model = start_server(&archive, Port::StoppedRuns);

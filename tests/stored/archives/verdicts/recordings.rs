@@ -11,7 +11,6 @@ use crate::stored::archives::stopped_runs::first_run;
 use crate::stored::archives::unpacked::UnpackedArchive;
 
 #[test]
-#[ignore = "slow tier"]
 fn recordings_give_the_stored_verdicts() {
     let Some(archive) = unpack() else { return };
 

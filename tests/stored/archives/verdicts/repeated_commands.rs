@@ -16,7 +16,6 @@ use crate::stored::archives::unpacked::{UnpackedArchive, runs_below};
 const TWO_SUMS: &str = "--problems problems.jsonl --ids sum_0,sum_1 --method direct";
 
 #[test]
-#[ignore = "slow tier"]
 fn repeated_commands_reuse_stored_answers() {
     let Some(archive) = unpack() else { return };
     let _model = start_server(&archive, Port::Stored);
@@ -30,7 +29,6 @@ fn repeated_commands_reuse_stored_answers() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn only_new_weights_measure_checkpoint_again() {
     let Some(archive) = unpack() else { return };
     let command = format!(

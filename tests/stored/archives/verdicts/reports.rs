@@ -10,7 +10,6 @@ use crate::stored::archives::stored_summary::StoredSummary;
 use crate::stored::archives::unpacked::{UnpackedArchive, runs_below};
 
 #[test]
-#[ignore = "slow tier"]
 fn report_restores_finished_runs() {
     let Some(archive) = unpack() else { return };
 
@@ -19,7 +18,6 @@ fn report_restores_finished_runs() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn report_restores_timeouts_and_skipped_tests() {
     let Some(archive) = unpack() else { return };
 
@@ -32,7 +30,6 @@ fn report_restores_timeouts_and_skipped_tests() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn report_restores_stopped_runs() {
     let Some(archive) = unpack() else { return };
 

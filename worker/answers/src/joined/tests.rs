@@ -222,7 +222,6 @@ fn body_may_have_a_variable_named_like_the_function() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn random_files_are_fitted_in_every_language() {
     const PARTS: [&str; 24] = [
         "{",

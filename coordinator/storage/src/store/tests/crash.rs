@@ -97,7 +97,6 @@ fn commit_and_kill(dir: &Path, acks: u64, delay: Duration) -> u64 {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn sled_keeps_acknowledged_commits_after_kill() {
     let dir = tempfile::tempdir().unwrap();
     survives_kills(dir.path(), || {
@@ -117,7 +116,6 @@ fn sled_keeps_acknowledged_commits_after_kill() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn postgres_keeps_acknowledged_commits_after_kill() {
     let Some(mut server) = PostgresServer::start() else {
         return;

@@ -79,7 +79,6 @@ fn reason_of_loss(store: &PostgresStore) -> String {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn takeover_fences_commits_and_the_registry() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -118,7 +117,6 @@ fn takeover_fences_commits_and_the_registry() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn open_transaction_cannot_block_a_takeover() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -139,7 +137,6 @@ fn open_transaction_cannot_block_a_takeover() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn commit_that_arrives_late_is_counted_once() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -166,7 +163,6 @@ fn commit_that_arrives_late_is_counted_once() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn dead_connections_fail_no_read_or_write() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -186,7 +182,6 @@ fn dead_connections_fail_no_read_or_write() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn store_that_went_back_accepts_no_commit() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -232,7 +227,6 @@ fn run_record(n: u128, cancelled: Option<&str>) -> StoreWrite {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn lost_commits_mark_the_runs_that_were_open() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -287,7 +281,6 @@ fn lost_commits_mark_the_runs_that_were_open() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn two_witnesses_of_a_loss_cause_one_takeover() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -310,7 +303,6 @@ fn two_witnesses_of_a_loss_cause_one_takeover() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn commits_wait_for_the_replica() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -334,7 +326,6 @@ fn commits_wait_for_the_replica() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn another_fleet_is_refused() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -357,7 +348,6 @@ fn another_fleet_is_refused() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn newer_store_is_refused() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -375,7 +365,6 @@ fn newer_store_is_refused() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn first_commit_sets_the_version_and_a_copy_keeps_an_older_one() {
     let Some(server) = PostgresServer::start() else {
         return;
@@ -397,7 +386,6 @@ fn first_commit_sets_the_version_and_a_copy_keeps_an_older_one() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn blobs_reach_another_cache() {
     let Some(server) = PostgresServer::start() else {
         return;

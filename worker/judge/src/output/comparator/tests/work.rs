@@ -39,7 +39,6 @@ fn repeated(word: &str, bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn comparison_takes_linear_time_and_constant_memory() {
     let words = [
         "a", "1", "0", "9.", "1e1", "-", "inf", " ", "\n", "\r\n", " \n", "\x0c", "a\n", "a b", "1 ", "1.0 ",

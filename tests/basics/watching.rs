@@ -4,14 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
+use roundhouse_tests::cluster::{KEY, assert_code, run_dir, write_sums};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::ModelServer;
 use roundhouse_tests::model_server::sessions::Sessions;
 use roundhouse_tests::monitoring::{ScrapedMetric, address_in, figures, page, sum};
 use roundhouse_tests::small_disk::SmallDisk;
 use roundhouse_tests::{TestDir, json, wait_until, workspace};
-
-use super::{KEY, assert_code, run_dir, write_sums};
 
 /// A substring of every statement that [`write_sums`] writes.
 const STATEMENT: &str = "Read one number and print its sum";

@@ -7,11 +7,10 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use roundhouse_tests::cluster::{assert_code, run_dir};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::run_outcome::run_outcome;
 use roundhouse_tests::{ProcessOutput, TestDir, entries, json, wait_until};
-
-use super::{assert_code, run_dir};
 
 const BOTH: [&str; 4] = ["--role", "gen,eval", "--slots", "2"];
 const SUBMIT: [&str; 6] = ["submit", "--model", "reference", "--limit", "3", "--wait"];

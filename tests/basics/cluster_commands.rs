@@ -4,13 +4,12 @@
 use std::fs;
 use std::path::PathBuf;
 
+use roundhouse_tests::cluster::{KEY, assert_code, run_dir, text_of, write_sums};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::ModelServer;
 use roundhouse_tests::model_server::sessions::Sessions;
 use roundhouse_tests::run_outcome::{assert_calls_are_unique, run_outcome};
 use roundhouse_tests::{json, printed_command, wait_until};
-
-use super::{KEY, assert_code, run_dir, text_of, write_sums};
 
 /// Starts a fleet with two generation slots and two sandboxes, and a model server that solves `n` addition problems.
 fn with_sums(n: usize) -> (Fleet, ModelServer, String) {
@@ -71,7 +70,6 @@ fn printed_commands_run_in_a_shell() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn pause_survives_coordinator_restart() {
     let (mut fleet, server, problems) = with_sums(24);
     let mut watching = fleet.spawn_client("submit", &submit(&problems));
@@ -171,7 +169,6 @@ fn retry_creates_new_run_with_a_parent() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn drain_survives_coordinator_restart() {
     let (mut fleet, server, problems) = with_sums(24);
     let (gen_worker, judge) = (0, 1);

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use roundhouse_tests::cluster::{KEY, assert_code, only_run, run_dir, text_of, write_sums};
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::ModelServer;
 use roundhouse_tests::model_server::sessions::Sessions;
@@ -12,8 +13,6 @@ use roundhouse_tests::skip::Need;
 use roundhouse_tests::sweep::sample_or_whole;
 use roundhouse_tests::{TestDir, entries, json, wait_until};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
-
-use super::{KEY, assert_code, only_run, run_dir, text_of, write_sums};
 
 const GEN: [&str; 4] = ["--role", "gen", "--slots", "8"];
 const EVAL: [&str; 4] = ["--role", "eval", "--slots", "2"];
@@ -94,7 +93,6 @@ fn run_waits_and_says_which_workers_are_missing() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn terminated_worker_causes_no_failed_attempts() {
     let mut fleet = Fleet::start();
     let first = fleet.join(&GEN, &[]);
@@ -217,7 +215,6 @@ fn fetched_directory_matches_original() {
 }
 
 #[test]
-#[ignore = "slow tier"]
 fn replay_runs_each_problem_exactly_once() {
     let recorded = TestDir::new();
     let problems = write_sums(&recorded, sample_or_whole(25, 100));

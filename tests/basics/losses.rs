@@ -6,10 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use roundhouse_tests::fleet::Fleet;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
-use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json};
+use roundhouse_tests::{ProcessOutput, TestDir, assert_has, json, write_rows};
 use serde_json::{Value, json};
-
-use super::evaluating::write_rows;
 
 const FLAGS: &str = "--problems p.jsonl --model m --method direct --sequential";
 const RIGHT: &str = "```python\nprint(2 * int(input()))\n```";

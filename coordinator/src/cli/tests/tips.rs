@@ -1,17 +1,14 @@
 //! Tests the tips for unexpected arguments.
 
-use roundhouse_tests::TestDir;
+use super::parse;
 
 /// Returns the error of a command line that is refused.
 fn refusal(command_line: &str) -> String {
-    let place = TestDir::new();
     let words: Vec<&str> = command_line.split(' ').collect();
-    let output = match words[0] {
-        "worker" => place.worker(&words[1..]),
-        _ => place.coordinator(&words[1..]),
-    };
-    assert_eq!(output.code, Some(2), "{command_line}: {}", output.stderr);
-    output.stderr
+    let error = parse(&words);
+
+    assert_eq!(error.exit_code(), 2, "{command_line}: {error}");
+    error.to_string()
 }
 
 #[test]

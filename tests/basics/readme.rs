@@ -1,79 +1,14 @@
-//! Checks the documentation. Every command shown must parse, and every key in a run's files must be documented.
-//! The README's cluster commands must start a working cluster.
+//! The README's cluster commands must start a working cluster, and every key in a run's files must be documented.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use roundhouse_tests::pages::manual_pages;
-use roundhouse_tests::processes::kill_9;
+use roundhouse_tests::processes::KillOnDrop;
 use roundhouse_tests::{TestDir, coordinator, entries, json, wait_until, worker, workspace};
 use serde_json::Value;
-
-/// Returns the workspace-relative path and the text of each documentation page, except the changelog.
-fn pages() -> Vec<(String, String)> {
-    let mut pages = manual_pages();
-    pages.retain(|(name, _)| name != "CHANGELOG.md");
-    pages
-}
-
-/// Extracts the `coordinator` and `worker` commands from a page's code blocks and inline code, removing the brackets
-/// around optional arguments.
-fn commands(page: &str) -> Vec<String> {
-    let mut code = Vec::new();
-    for (n, part) in page.split("```").enumerate() {
-        if n % 2 == 1 {
-            let lines = part.replace("\\\n", " ");
-            code.extend(lines.lines().map(str::to_owned));
-        } else {
-            code.extend(
-                part.split('`')
-                    .skip(1)
-                    .step_by(2)
-                    .map(|code| code.replace('\n', " ")),
-            );
-        }
-    }
-    let command = |line: &String| {
-        let line = line.replace("cargo run --bin coordinator --", "coordinator");
-        let line = line.split(['#', '|']).next().unwrap().replace(['[', ']'], "");
-        // Drop everything after `--`. Those arguments are meant for another program, and `--help` would not be parsed
-        // as a flag after them.
-        let line = line.split(" -- ").next().unwrap().to_owned();
-        let is_ours = line.starts_with("coordinator ") || line.starts_with("worker ");
-        is_ours.then_some(line)
-    };
-    code.iter().filter_map(command).collect()
-}
-
-#[test]
-fn documented_commands_parse() {
-    let place = TestDir::new();
-    // Parsing `--method PATH` reads the file.
-    std::os::unix::fs::symlink(
-        workspace().join("deploy/methods/repair.py"),
-        place.path().join("mine.py"),
-    )
-    .unwrap();
-    let mut shown = BTreeSet::new();
-    for (name, text) in pages() {
-        for line in commands(&text) {
-            if shown.insert(line.clone()) {
-                // With `--help` at the end, a command is parsed but not run.
-                let output = command(&place, &line, 0)
-                    .arg("--help")
-                    .stderr(Stdio::piped())
-                    .output();
-                let output = output.unwrap();
-                let error = String::from_utf8_lossy(&output.stderr);
-                assert!(output.status.success(), "{name}: `{line}`: {error}");
-            }
-        }
-    }
-    assert!(shown.len() > 50, "{shown:?}");
-}
 
 /// Collects the keys of all objects in `value`, except the keys nested under `prompts`, `parameters`, `parts` and `libraries`.
 fn keys(value: &Value, found: &mut BTreeSet<String>) {
@@ -124,25 +59,9 @@ fn lines(readme: &str) -> Vec<String> {
     lines.filter(|line| !line.is_empty()).map(str::to_owned).collect()
 }
 
-/// Child processes that are killed on drop.
-pub(super) struct KillOnDrop(pub(super) Vec<Child>);
-
-impl Drop for KillOnDrop {
-    fn drop(&mut self) {
-        for child in &mut self.0 {
-            kill_9(child.id());
-            let _ = child.wait();
-        }
-    }
-}
-
 /// Builds a command from a command line. Sets `port` through the environment, because the default port may be in use.
 fn command(place: &TestDir, line: &str, port: u16) -> Command {
-    // The text between single quotes is one word.
-    let mut words = line.split('\'').enumerate().flat_map(|(at, part)| match at % 2 {
-        0 => part.split_whitespace().collect(),
-        _ => vec![part],
-    });
+    let mut words = line.split_whitespace();
     let program = match words.next().unwrap() {
         "coordinator" => coordinator(),
         "worker" => worker(),
@@ -156,15 +75,6 @@ fn command(place: &TestDir, line: &str, port: u16) -> Command {
         .stdout(Stdio::null())
         .stderr(Stdio::null());
     command
-}
-
-#[test]
-fn both_readmes_have_the_same_commands() {
-    let [english, chinese] = ["README.md", "README.zh.md"].map(|name| {
-        let page = fs::read_to_string(workspace().join(name)).unwrap();
-        commands(&page.replace(" --lang en", ""))
-    });
-    assert_eq!(english, chinese);
 }
 
 #[test]

@@ -4,12 +4,11 @@ use std::fs;
 
 use roundhouse_tests::host::has_sandbox;
 use roundhouse_tests::model_server::{ModelServer, ScriptedResponse};
+use roundhouse_tests::monitoring::viewed;
 use roundhouse_tests::terminal::{on_terminal, steady_lines};
-use roundhouse_tests::{TestDir, assert_has, entries, mask, workspace};
+use roundhouse_tests::{TestDir, assert_has, entries, mask, workspace, write_rows};
 use serde_json::json;
 
-use super::conclusions::viewed;
-use super::evaluating::write_rows;
 use super::golden;
 
 /// The README's first run, with flags that fix the order of its lines and its numbers of workers.
