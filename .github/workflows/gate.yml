@@ -14,7 +14,7 @@ on:
       minutes:
         description: Its time limit
         type: number
-        default: 60
+        default: 100
 
 permissions:
   contents: read
@@ -22,7 +22,7 @@ permissions:
 jobs:
   gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ inputs.minutes || 60 }}
+    timeout-minutes: ${{ inputs.minutes || 100 }}
     steps:
       - uses: actions/checkout@v5
         with:

@@ -7,7 +7,7 @@ mod languages;
 mod judging {
     #[expect(dead_code, reason = "the tests of `main.rs` use the rest")]
     pub(crate) mod fixture;
-    // This keeps its process so busy that the floods of `hostile` would not be read in time.
+    // In one process with this module, the floods of `hostile` get IE for an overloaded host.
     mod load;
     pub(crate) mod published;
 }

@@ -1,4 +1,4 @@
-//! The built-in benchmarks. Building all of them would take longer than a small run, so each is built on its first use.
+//! The built-in benchmarks. Building all of them would slow every start down, so each is built on its first use.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock};

@@ -1,4 +1,4 @@
-//! Asks an interpreter for the paths that it reads. That takes longer than all else in a small run, so a command asks
+//! Asks an interpreter for the paths that it reads. That is a large part of a small run, so a command asks
 //! once, and hands the answer to its workers. It stores nothing, because a stale answer would hide libraries.
 
 use std::path::PathBuf;
@@ -71,7 +71,7 @@ show("packages", [own["purelib"], own["platlib"]])
 show("packages", [path for path in sys.path if os.path.basename(path) in ("site-packages", "dist-packages")])
 show("mapped", sorted(mapped))
 show("time_zones", (sysconfig.get_config_var("TZPATH") or "").split(os.pathsep))
-# An orderly exit would take a tenth of the time.
+# An orderly exit would only cost time.
 sys.stdout.flush()
 os._exit(0)
 "#;
